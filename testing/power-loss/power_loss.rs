@@ -1,5 +1,5 @@
-//! A program under a preloaded library that keeps a second image of its folder: what the disk would hold if
-//! the power went. `power_loss.c` says how.
+//! Simulates power loss. A library preloaded into the program under test keeps an image of the data
+//! that has been fsynced. See `power_loss.c` for details.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-/// A folder whose power can go. The root stands for the disk: put the data folder below it.
+/// A simulated disk that can lose power. Put the data folder below its root.
 pub struct Disk {
     place: tempfile::TempDir,
     library: PathBuf,
@@ -36,7 +36,8 @@ impl Disk {
         self.place.path().join("disk")
     }
 
-    /// What the program says the disk is full for, while the file exists.
+    /// Returns the path of the control file that simulates a full disk. While the file exists, the
+    /// calls that it lists (`allocate`, `write`, `create`) fail.
     pub fn full(&self) -> PathBuf {
         self.place.path().join("full")
     }
@@ -52,7 +53,7 @@ impl Disk {
         }
     }
 
-    /// Has the program run on this disk.
+    /// Configures `program` to run on this disk.
     pub fn attach<'a>(&self, program: &'a mut Command) -> &'a mut Command {
         program
             .env("LD_PRELOAD", &self.library)
@@ -61,7 +62,7 @@ impl Disk {
             .env("HW_POWER_FULL", self.full())
     }
 
-    /// Everything on the disk that a power loss would leave: path and content, None for a folder.
+    /// Returns the content of each path that would survive a power loss. Folders map to `None`.
     pub fn synced(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
         let mut found = BTreeMap::new();
         self.read_folder(&id(&self.root()), Path::new(""), &mut found);
@@ -69,7 +70,7 @@ impl Disk {
     }
 
     fn read_folder(&self, id: &str, at: &Path, found: &mut BTreeMap<PathBuf, Option<Vec<u8>>>) {
-        // A folder that was never synced is empty, and so is a file.
+        // A folder or file that was never synced is empty.
         let names = fs::read_to_string(self.image().join("folders").join(id)).unwrap_or_default();
         for line in names.lines() {
             let mut words = line.splitn(3, ' ');
@@ -85,7 +86,7 @@ impl Disk {
         }
     }
 
-    /// Everything on the disk as a process sees it.
+    /// Returns the disk's current contents, including unsynced data.
     pub fn live(&self) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
         let (mut found, mut folders) = (BTreeMap::new(), vec![PathBuf::new()]);
         while let Some(folder) = folders.pop() {
@@ -103,7 +104,8 @@ impl Disk {
         found
     }
 
-    /// The power goes: the disk holds what was synced and nothing else. The program must have ended.
+    /// Simulates a power loss by discarding everything that was not synced. The program must have
+    /// exited.
     pub fn lose_power(&self) {
         let synced = self.synced();
         fs::remove_dir_all(self.root()).unwrap();
@@ -119,7 +121,7 @@ impl Disk {
         self.keep_all();
     }
 
-    /// What the disk holds now is on it for good.
+    /// Marks the disk's current contents as synced.
     fn keep_all(&self) {
         let mut folders: BTreeMap<PathBuf, String> = [(PathBuf::new(), String::new())].into();
         for (path, content) in self.live() {
@@ -140,7 +142,7 @@ impl Disk {
     }
 }
 
-/// As the library makes it.
+/// Returns a file's id in the image, computed as in `power_loss.c`.
 fn id(path: &Path) -> String {
     let metadata = fs::symlink_metadata(path).unwrap();
     let born = metadata.created().unwrap().duration_since(UNIX_EPOCH).unwrap();

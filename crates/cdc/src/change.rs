@@ -76,7 +76,7 @@ impl Row for &[Cell<'_>] {
     }
 }
 
-/// What happened to a table, with the row images of that operation.
+/// The operation on a table, with its row images.
 #[derive(Clone, Copy, Debug)]
 pub enum Op<'a, R> {
     /// A row was inserted.
@@ -107,7 +107,7 @@ pub enum Op<'a, R> {
     SnapshotBegin(&'a str),
     /// The table's snapshot at this point is complete.
     SnapshotEnd(&'a str),
-    /// A row was passed over because it cannot be delivered (rule R5).
+    /// A row was skipped because it cannot be delivered (rule R5).
     Gap {
         /// The code of the error.
         code: &'a str,
@@ -160,14 +160,14 @@ pub enum SnapshotMark {
     Incremental,
 }
 
-/// Where and when a change happened. The `hw` header and the envelope are made from it.
+/// The position and time of a change. The `hw` header and the envelope are built from it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin<'a> {
     /// The lane that orders the change (rule P5). Snapshot rows have none.
     pub lane: Option<&'a str>,
     /// The position of the commit or snapshot, as text that sorts in log order.
     pub position: &'a str,
-    /// The index of the change at that position.
+    /// The index of the change among those that share its `position`.
     pub index: u64,
     /// The number of changes in the transaction, if it is known.
     pub count: Option<u64>,
@@ -182,7 +182,8 @@ pub struct Origin<'a> {
     /// The change's number among its table's changes in the transaction, from 1. With it the
     /// envelope has a `transaction` block.
     pub table_order: Option<u64>,
-    /// The block's `id` and `total_order`, if they are not the `xid` and the index plus one.
+    /// The `id` and `total_order` of the `transaction` block, if they are not the `xid` and the
+    /// index plus one.
     pub block: Option<(&'a str, u64)>,
 }
 
@@ -228,10 +229,10 @@ pub struct Change<'a, R, S> {
     pub table: &'a TableSchema,
     /// The database's own id of the row, for tables keyed by it.
     pub row_id: Option<&'a str>,
-    /// Where and when the change happened.
+    /// The position and time of the change.
     pub origin: Origin<'a>,
     /// The database-specific part of the envelope's `source`.
     pub source: S,
-    /// When the source processed the change, in microseconds since 1970.
+    /// The time at which the source processed the change, in microseconds since 1970.
     pub now_us: i64,
 }

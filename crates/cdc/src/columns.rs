@@ -33,7 +33,7 @@ pub enum Mask {
     Hash(Hash),
     /// The source has already replaced the value.
     Applied,
-    /// Text is cut to this many UTF-16 units, and binary data to this many bytes.
+    /// Text is truncated to this many UTF-16 units, and binary data to this many bytes.
     Truncate(usize),
 }
 
@@ -137,7 +137,8 @@ impl Mask {
 #[derive(Clone, Debug, Default)]
 pub struct ColumnRules {
     filter: NameFilter,
-    /// Those that hide come first, so that a column never gets the weaker of two masks.
+    /// The masks. Those that hide values come first, so that a column never gets the weaker of two
+    /// masks.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
 }

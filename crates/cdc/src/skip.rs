@@ -26,7 +26,7 @@ pub const KEY: ConfigKey = ConfigKey::new(
 
 const MAX_ROWS: usize = 1_000;
 
-/// Keeps a gap record below the smallest record limit.
+/// The size limit of a reason, which keeps a gap record below the smallest record limit.
 const MAX_REASON_BYTES: usize = 200;
 
 const ID_BYTES: usize = 8;

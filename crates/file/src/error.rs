@@ -1,11 +1,12 @@
-//! What stops a file connector.
+//! The errors of the file connectors.
 
 use std::io::{Error, ErrorKind as Io};
 use std::path::Path;
 
 use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 
-/// The system refuses a file.
+/// Converts an I/O error on a file. Permission errors and unsuitable paths stop the task, and other
+/// errors are retried.
 pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
     let path = path.display();
     let lasting = |code, remedy: &str| {
@@ -29,7 +30,7 @@ pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
     }
 }
 
-/// The file holds less than was read of it.
+/// Returns the error for a file that is shorter than the position already read.
 pub(crate) fn truncated(path: &Path, position: u64, length: u64) -> ConnectorError {
     ConnectorError::stop(
         "FILE_TRUNCATED",
@@ -43,7 +44,7 @@ pub(crate) fn truncated(path: &Path, position: u64, length: u64) -> ConnectorErr
     )
 }
 
-/// Another file bears the name of the one that was read.
+/// Returns the error for a file that was replaced by another file of the same name.
 pub(crate) fn replaced(path: &Path, position: u64) -> ConnectorError {
     ConnectorError::stop(
         "FILE_REPLACED",
@@ -56,7 +57,7 @@ pub(crate) fn replaced(path: &Path, position: u64) -> ConnectorError {
     )
 }
 
-/// A line without an end in sight.
+/// Returns the error for a line that exceeds the length limit.
 pub(crate) fn too_long(path: &Path, position: u64, key: &str, limit: usize) -> ConnectorError {
     ConnectorError::stop(
         "FILE_LINE_TOO_LONG",
@@ -71,7 +72,7 @@ pub(crate) fn too_long(path: &Path, position: u64, key: &str, limit: usize) -> C
     )
 }
 
-/// A line that is no text.
+/// Returns the error for a line that is not valid UTF-8.
 pub(crate) fn not_text(path: &Path, position: u64) -> ConnectorError {
     ConnectorError::stop(
         "FILE_NOT_TEXT",
@@ -84,7 +85,7 @@ pub(crate) fn not_text(path: &Path, position: u64) -> ConnectorError {
     )
 }
 
-/// A file in UTF-16 or UTF-32.
+/// Returns the error for a file in UTF-16 or UTF-32.
 pub(crate) fn other_encoding(path: &Path, encoding: &str) -> ConnectorError {
     ConnectorError::stop(
         "FILE_NOT_TEXT",
@@ -97,7 +98,7 @@ pub(crate) fn other_encoding(path: &Path, encoding: &str) -> ConnectorError {
     )
 }
 
-/// A stored offset that no file connector has written.
+/// Returns the error for a stored offset without a valid position.
 pub(crate) fn offset_invalid(offset: &str) -> ConnectorError {
     ConnectorError::stop(
         "FILE_OFFSET_INVALID",
@@ -107,7 +108,7 @@ pub(crate) fn offset_invalid(offset: &str) -> ConnectorError {
     )
 }
 
-/// The file is gone that records were written to.
+/// Returns the error for a sink file that was deleted while it was being written.
 pub(crate) fn removed(path: &Path) -> ConnectorError {
     ConnectorError::stop(
         "FILE_REMOVED",
@@ -118,7 +119,8 @@ pub(crate) fn removed(path: &Path) -> ConnectorError {
     )
 }
 
-/// The disk did not take what was written, and a second attempt would not say so.
+/// Returns the error for a failed fsync. It stops the task, because a retry could falsely report
+/// success.
 pub(crate) fn not_durable(path: &Path, error: &Error) -> ConnectorError {
     ConnectorError::stop(
         "FILE_NOT_DURABLE",
@@ -129,7 +131,7 @@ pub(crate) fn not_durable(path: &Path, error: &Error) -> ConnectorError {
     )
 }
 
-/// A record that is no line.
+/// Returns the error for a record value that cannot be written as a line.
 pub(crate) fn not_a_line(place: &str, why: &str) -> ConnectorError {
     ConnectorError::stop(
         "FILE_RECORD_UNREADABLE",

@@ -1,8 +1,8 @@
-//! Files as a source and as a sink: a line is a record.
+//! The file source and the file sink, in which each line is a record.
 //!
-//! Both are, in class, keys and offsets, those that come with Kafka Connect, so that a connector of
-//! that name goes on here where it stood there. Files are opened below the folders only that the
-//! server's operator has named ([`AllowedPaths`](highwater_connector::AllowedPaths)).
+//! Both use the class names, configuration keys and offsets of Kafka Connect's file connectors, so
+//! a migrated connector resumes where it stopped. Files are opened only inside the folders that the
+//! server's operator allows ([`AllowedPaths`](highwater_connector::AllowedPaths)).
 
 #![forbid(unsafe_code)]
 

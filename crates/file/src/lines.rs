@@ -1,19 +1,19 @@
-//! Cuts lines out of the bytes of a file. Pure.
+//! Splits the bytes of a file into lines. No I/O.
 
 use std::ops::Range;
 
-/// Bytes that were read and not yet given out as lines.
+/// A buffer of bytes that have been read but not yet returned as lines.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
     buffer: Vec<u8>,
-    /// Where the next line begins.
+    /// Index in the buffer at which the next line begins.
     start: usize,
-    /// Up to where no end of that line is.
+    /// Index up to which the buffer has been searched without finding a line terminator.
     searched: usize,
 }
 
 impl Lines {
-    /// Takes in the bytes that follow.
+    /// Appends the next bytes of the file.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.start);
         self.searched -= self.start;
@@ -21,8 +21,8 @@ impl Lines {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole line without its end, and how many bytes it takes with it. A line ends with a
-    /// line feed, a carriage return, or both in this order.
+    /// Returns the next complete line without its terminator, and its length with the terminator. A
+    /// line ends with LF, CR or CRLF.
     pub(crate) fn peek(&mut self) -> Option<(&[u8], usize)> {
         let (line, end) = self.find()?;
         self.searched = line.end;
@@ -30,7 +30,7 @@ impl Lines {
         Some((self.buffer.get(line)?, taken))
     }
 
-    /// Goes on behind the line that was seen, of so many bytes with its end.
+    /// Advances past the line that `peek` returned. `taken` is its length with the terminator.
     pub(crate) fn pass(&mut self, taken: usize) {
         self.start += taken;
         self.searched = self.start;
@@ -45,7 +45,7 @@ impl Lines {
         let until = self.searched + found;
         let end = match (self.buffer.get(until), self.buffer.get(until + 1)) {
             (Some(b'\r'), Some(b'\n')) => until + 2,
-            // What follows decides how long the end is, and so where the next line begins.
+            // The next byte decides between CR and CRLF, and so where the next line begins.
             (Some(b'\r'), None) => {
                 self.searched = until;
                 return None;
@@ -55,7 +55,7 @@ impl Lines {
         Some((self.start..until, end))
     }
 
-    /// Number of bytes of the line that has no end yet.
+    /// Returns the number of buffered bytes of the unterminated line.
     pub(crate) fn unfinished(&self) -> usize {
         self.buffer.len() - self.start
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_connector::{AllowedPaths, RecordCount};
 
-/// The most bytes that are read for a count.
+/// Maximum number of bytes that are read for a count.
 const MAX_COUNTED_BYTES: u64 = 1 << 30;
 
 /// Counts the lines that end within a range of bytes.
@@ -43,7 +43,7 @@ fn count(path: &Path, allowed: &AllowedPaths, start: u64, length: u64) -> io::Re
             return Ok(lines);
         }
         for &byte in &chunk[..read] {
-            // A line ends with a line feed, a carriage return, or both in this order.
+            // A line ends with LF, CR or CRLF.
             lines += u64::from(byte == b'\r' || byte == b'\n' && previous != b'\r');
             previous = byte;
         }

@@ -1,4 +1,4 @@
-//! An open file, read on from a position: the blocking half of the source task.
+//! Reads lines from a file, starting at a position. This is the blocking part of the source task.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
@@ -10,32 +10,32 @@ use highwater_connector::{AllowedPaths, ConnectorError, files, identity};
 use crate::error;
 use crate::lines::Lines;
 
-/// Bytes asked for at once.
+/// Size of one read, in bytes.
 const CHUNK: usize = 256 << 10;
 
-/// Bytes of lines in one batch, from which on it is full.
+/// Total size of lines at which a batch is full, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// What a connector reads, and within which bounds.
+/// The file that a source reads, and its batch and line limits.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
     pub(crate) path: PathBuf,
     pub(crate) allowed: AllowedPaths,
-    /// Lines in one batch.
+    /// Maximum number of lines in one batch.
     pub(crate) batch: usize,
-    /// Bytes of the longest line.
+    /// Maximum line length in bytes.
     pub(crate) longest: usize,
-    /// Key that says so.
+    /// The configuration key that sets `longest`, for error messages.
     pub(crate) longest_key: &'static str,
 }
 
-/// A line, and the position behind it.
+/// A line, and the byte position just after it.
 pub(crate) type Line = (Arc<str>, u64);
 
-/// Whether a line begins at this byte of the file.
+/// Returns true if a line begins at this byte of the file.
 ///
 /// # Errors
-/// When the file must not be opened, or cannot be read.
+/// Fails if the path is not allowed or the file cannot be read.
 pub(crate) fn begins_line(path: &Path, allowed: &AllowedPaths, position: u64) -> io::Result<bool> {
     let Some(before) = position.checked_sub(1) else { return Ok(true) };
     let mut file = allowed.open(path, OpenOptions::new().read(true))?;
@@ -44,28 +44,29 @@ pub(crate) fn begins_line(path: &Path, allowed: &AllowedPaths, position: u64) ->
     file.take(2).read_to_end(&mut around)?;
     Ok(match around.as_slice() {
         [b'\n', ..] => true,
-        // Both make one end.
+        // CR followed by LF is a single terminator.
         [b'\r', after, ..] => *after != b'\n',
         _ => false,
     })
 }
 
-/// See the module's text.
+/// An open source file that yields batches of lines and detects truncation and replacement.
 #[derive(Debug)]
 pub(crate) struct Reader {
     bounds: Bounds,
     file: File,
-    /// Where the next line begins.
+    /// Byte position at which the next line begins.
     position: u64,
     lines: Lines,
     chunk: Box<[u8]>,
 }
 
 impl Reader {
-    /// Opens the file where `position` says; `None` while it is not there.
+    /// Opens the file at `position`. Returns `None` if the file does not exist yet.
     ///
     /// # Errors
-    /// When it must not be opened, cannot be, or ends before the position.
+    /// Fails if the path is not allowed, the file cannot be opened, or the file is shorter than
+    /// `position`.
     pub(crate) fn open(bounds: Bounds, position: u64) -> Result<Option<Self>, ConnectorError> {
         let path = &bounds.path;
         let failed = |error: &std::io::Error| error::failed(path, "read", error);
@@ -82,11 +83,11 @@ impl Reader {
         Ok(Some(Self { bounds, file, position, lines: Lines::default(), chunk }))
     }
 
-    /// The next lines, none at the end of the file.
+    /// Returns the next batch of lines, which is empty at the end of the file.
     ///
     /// # Errors
-    /// When the file was cut or exchanged, or a line cannot be delivered. Lines before that one come
-    /// first.
+    /// Fails if the file was truncated or replaced, or if a line is invalid. The lines before an
+    /// invalid line are returned first.
     pub(crate) fn read(&mut self) -> Result<Vec<Line>, ConnectorError> {
         let mut lines = Vec::new();
         let mut bytes = 0;
@@ -96,7 +97,7 @@ impl Reader {
                     bytes += line.0.len();
                     lines.push(line);
                 }
-                // The line is asked for again with the next batch.
+                // The next call reaches the invalid line again and reports it.
                 Err(_) if !lines.is_empty() => break,
                 Err(error) => return Err(error),
                 Ok(None) if self.fill()? => {}
@@ -134,7 +135,7 @@ impl Reader {
         Ok(Some((line, self.position)))
     }
 
-    /// Reads on; false at the end of the file.
+    /// Reads the next chunk into the buffer. Returns false at the end of the file.
     fn fill(&mut self) -> Result<bool, ConnectorError> {
         let read = self.file.read(&mut self.chunk);
         let read = read.map_err(|error| error::failed(&self.bounds.path, "read", &error))?;
@@ -142,7 +143,7 @@ impl Reader {
         Ok(read > 0)
     }
 
-    /// Whether the end of the file is the end of what bears its name.
+    /// Checks, at the end of the file, that the file has been neither truncated nor replaced.
     fn check_end(&self) -> Result<(), ConnectorError> {
         let path = &self.bounds.path;
         let open = self.file.metadata().map_err(|error| error::failed(path, "read", &error))?;
@@ -154,7 +155,7 @@ impl Reader {
             Ok(found) if identity(&found) != identity(&open) => {
                 Err(error::replaced(path, self.position))
             }
-            // One that was removed is read on, as whoever still writes to it wants it.
+            // Keep reading a removed file, because a writer may still have it open.
             _ => Ok(()),
         }
     }

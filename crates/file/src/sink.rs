@@ -1,4 +1,4 @@
-//! The kind of sink, and one running writer of it.
+//! The file sink connector and its task.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct FileSinkConnector {
 }
 
 impl FileSinkConnector {
-    /// A file sink that writes below `allowed` only.
+    /// Creates a file sink that writes only inside the `allowed` folders.
     pub fn new(allowed: AllowedPaths) -> Self {
         let file = ConfigKey::new(
             FILE,
@@ -88,7 +88,7 @@ impl SinkConnector for FileSinkConnector {
 struct FileSinkTask {
     path: PathBuf,
     allowed: AllowedPaths,
-    /// The open file; none while a thread writes to it, and after that thread has failed.
+    /// The open file. `None` while a blocking thread uses it, and after that thread has failed.
     writer: Option<Writer>,
     context: Option<Arc<dyn SinkContext>>,
     /// Lines appended in this run.
@@ -96,7 +96,7 @@ struct FileSinkTask {
 }
 
 impl FileSinkTask {
-    /// Has a thread of its own do something with the file.
+    /// Runs `act` on a blocking thread, opening the file first if necessary.
     async fn with_file(
         &mut self,
         act: impl FnOnce(&mut Writer) -> Result<(), ConnectorError> + Send + 'static,
@@ -120,7 +120,8 @@ impl FileSinkTask {
         done
     }
 
-    /// The records as lines, and how many these are; records that are none are reported.
+    /// Returns the records as lines, and the number of lines. Records that cannot be formatted are
+    /// reported to the context.
     async fn lines(&self, records: &[SinkRecord]) -> Result<(Vec<u8>, u64), ConnectorError> {
         let (mut lines, mut count) = (Vec::new(), 0);
         for record in records {
@@ -134,7 +135,8 @@ impl FileSinkTask {
     }
 }
 
-/// The value as Kafka Connect's file sink prints it: as Java's `toString` has it.
+/// Appends a record's value as one line, formatted like Java's `toString`, as Kafka Connect's file
+/// sink does.
 fn append(lines: &mut Vec<u8>, record: &SinkRecord) -> Result<(), ConnectorError> {
     if let Value::String(line) = &record.value.value {
         lines.extend_from_slice(line.as_bytes());
@@ -165,7 +167,7 @@ impl SinkTask for FileSinkTask {
         Ok(records.len())
     }
 
-    /// What was appended is durable once the file is synced.
+    /// Syncs the file, which makes all accepted records durable.
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError> {
         self.with_file(Writer::sync).await?;
         Ok(accepted.clone())
@@ -197,7 +199,7 @@ mod tests {
 
     use super::*;
 
-    /// Tolerates everything, and keeps the offset of what was reported last.
+    /// A context that tolerates every error, and remembers the offset of the last reported record.
     #[derive(Default)]
     struct Tolerant(AtomicI64);
 

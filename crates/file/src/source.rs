@@ -1,4 +1,4 @@
-//! The kind of source.
+//! The file source connector: its configuration and its offsets.
 
 use std::cmp::Ordering;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ const NO_INPUT: &str = "the server cannot read standard input";
 const BATCH: &str = "batch.size";
 const LONGEST: &str = "line.max.bytes";
 
-/// Fields of the offset and its partition, as Kafka Connect's file source names them.
+/// Field of the source partition. It and the offset's `position` are named as in Kafka Connect's
+/// file source.
 const FILENAME: &str = "filename";
 const POSITION: &str = "position";
 
@@ -31,7 +32,7 @@ pub struct FileSourceConnector {
 }
 
 impl FileSourceConnector {
-    /// A file source that reads below `allowed` only.
+    /// Creates a file source that reads only inside the `allowed` folders.
     pub fn new(allowed: AllowedPaths) -> Self {
         Self { allowed, def: ConfigDef::new(keys()) }
     }
@@ -73,23 +74,24 @@ fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// The position in an offset.
+/// Returns the byte position in an offset.
 ///
 /// # Errors
-/// `FILE_OFFSET_INVALID` when there is none.
+/// `FILE_OFFSET_INVALID` if the offset has no valid position.
 pub(crate) fn position_of(offset: &SourceOffset) -> Result<u64, ConnectorError> {
     let position = offset.number(POSITION).and_then(|position| u64::try_from(position).ok());
     position.ok_or_else(|| error::offset_invalid(&offset.to_string()))
 }
 
-/// The offset of a position.
+/// Returns the offset for a byte position.
 pub(crate) fn offset_of(position: u64) -> SourceOffset {
     let mut offset = SourceOffset::default();
     offset.set(POSITION, position);
     offset
 }
 
-/// Why a connector may not open this file; `none` says why it must name one.
+/// Returns the problem with a `file` setting that is empty or not allowed. `none` explains why the
+/// setting must not be empty.
 pub(crate) fn file_problem(allowed: &AllowedPaths, file: &str, none: &str) -> Option<Problem> {
     let problem = |message: String| Some(Problem::new(FILE, message));
     if file.trim().is_empty() {
@@ -143,7 +145,8 @@ impl SourceConnector for FileSourceConnector {
         SourcePartition::of(FILENAME, config.text(FILE))
     }
 
-    /// A stored offset is the place in the file behind the last line that was delivered.
+    /// Supports exactly-once, because a stored offset is the position just after the last delivered
+    /// line.
     fn exactly_once(&self, _config: &Config) -> ExactlyOnce {
         ExactlyOnce::Supported
     }
@@ -164,7 +167,7 @@ impl SourceConnector for FileSourceConnector {
         config.text(FILE).to_owned()
     }
 
-    /// Lines are not bound together.
+    /// Returns `None`, because a file has no transactions.
     fn before_open_transaction(&self, _: &SourceOffset) -> Option<SourceOffset> {
         None
     }
@@ -198,7 +201,8 @@ impl SourceConnector for FileSourceConnector {
         let (at, allowed) = (path.clone(), self.allowed.clone());
         let begins =
             tokio::task::spawn_blocking(move || begins_line(&at, &allowed, position)).await;
-        // A file that cannot be read now may be there, and right, when the connector runs.
+        // Accept the position if the file cannot be read now, because it may exist by the time the
+        // connector runs.
         if let Ok(Ok(false)) = begins {
             let what = format!("byte {position} of {} is inside a line", path.display());
             return refused(what, "specify the position just after the end of a line, or 0");

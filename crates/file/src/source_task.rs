@@ -1,4 +1,4 @@
-//! One running reader of a file.
+//! The file source's task.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,10 +12,10 @@ use highwater_connector::{
 use crate::reader::{Bounds, Line, Reader};
 use crate::source::{offset_of, position_of};
 
-/// How long a poll waits at the end of the file, and for a file that is not there.
+/// Time that a poll sleeps at the end of the file, or while the file does not exist.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A place in the file.
+/// A byte position in the file.
 #[derive(Debug)]
 struct Place(u64);
 
@@ -25,15 +25,16 @@ impl Position for Place {
     }
 }
 
-/// See the module's text.
+/// A source task that follows one file and emits each line as a record.
 pub(crate) struct FileSourceTask {
     bounds: Bounds,
     topic: Arc<str>,
-    /// That of a line: the same for all, so that what is made of it is remembered.
+    /// The schema of a line. All records share one instance, so that anything derived from it can
+    /// be cached.
     schema: Schema,
     /// The next byte to read.
     position: u64,
-    /// The open file; none while it is not there, and while a thread reads it.
+    /// The open file. `None` while the file does not exist, and while a blocking thread reads it.
     reader: Option<Reader>,
     at_end: bool,
 }
@@ -44,7 +45,8 @@ impl FileSourceTask {
         Self { bounds, topic: topic.into(), schema, position: 0, reader: None, at_end: false }
     }
 
-    /// Reads in a thread of its own: a file can lie on a disk that does not answer.
+    /// Reads the next lines on a blocking thread, because the disk may hang. Returns `None` if the
+    /// file does not exist.
     async fn read(&mut self) -> Result<Option<Vec<Line>>, ConnectorError> {
         let (reader, bounds, position) = (self.reader.take(), self.bounds.clone(), self.position);
         let read = move || {
@@ -64,7 +66,8 @@ impl FileSourceTask {
         Ok(Some(lines))
     }
 
-    /// A line as Kafka Connect's file source yields it, read at this time.
+    /// Builds the record for a line as Kafka Connect's file source does, with `now` as its
+    /// timestamp.
     fn item(&self, (line, position): Line, now: Option<i64>) -> SourceItem {
         SourceItem::Values(ValueRecord {
             hw: None,
@@ -100,7 +103,7 @@ impl SourceTask for FileSourceTask {
         Ok(lines.into_iter().map(|line| self.item(line, now)).collect())
     }
 
-    /// A file is told nothing.
+    /// Does nothing, because a file needs no acknowledgement.
     async fn committed(&mut self, _: &dyn Position) -> Result<(), ConnectorError> {
         Ok(())
     }

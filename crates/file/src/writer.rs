@@ -1,4 +1,4 @@
-//! An open file that lines are appended to: the blocking half of the sink task.
+//! Appends lines to a file. This is the blocking part of the sink task.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -9,23 +9,24 @@ use highwater_connector::{AllowedPaths, ConnectorError, identity};
 
 use crate::error;
 
-/// See the module's text.
+/// An open sink file. If the file is renamed, writing continues in a new file at the configured
+/// path.
 #[derive(Debug)]
 pub(crate) struct Writer {
     path: PathBuf,
     allowed: AllowedPaths,
     file: File,
-    /// Whether the file may end inside a line, which what follows must not go on.
+    /// Whether the file may end in a partial line, which the next write must not continue.
     torn: bool,
-    /// Why it could not be synced: the system may say of a second attempt that all is well.
+    /// The error of a failed fsync. It is kept because a second fsync may falsely report success.
     failed: Option<ConnectorError>,
 }
 
 impl Writer {
-    /// Opens the file, which is made when it is not there.
+    /// Opens the file, creating it if it does not exist.
     ///
     /// # Errors
-    /// When it must not be opened, or cannot be.
+    /// Fails if the path is not allowed or the file cannot be opened.
     pub(crate) fn open(path: &Path, allowed: &AllowedPaths) -> Result<Self, ConnectorError> {
         let opened = open(path, allowed).map_err(|error| error::failed(path, "written", &error))?;
         let (file, torn) = opened;
@@ -36,10 +37,11 @@ impl Writer {
         Ok(Self { path: path.to_owned(), allowed: allowed.clone(), file, torn, failed: None })
     }
 
-    /// Appends whole lines.
+    /// Appends complete lines.
     ///
     /// # Errors
-    /// When they could not all be written: some may be there, and are written again.
+    /// Fails if not all lines could be written. Some may already be in the file, and a retry writes
+    /// them again.
     pub(crate) fn append(&mut self, lines: &[u8]) -> Result<(), ConnectorError> {
         self.follow()?;
         if self.torn {
@@ -56,7 +58,7 @@ impl Writer {
         written.map_err(|error| error::failed(&self.path, "written", &error))
     }
 
-    /// Goes on in a new file where somebody has moved the old one away, which is whole by then.
+    /// Switches to a new file if the open one was moved away, after syncing the old one.
     fn follow(&mut self) -> Result<(), ConnectorError> {
         let failed = |error: &io::Error| error::failed(&self.path, "written", error);
         let open = self.file.metadata().map_err(|error| failed(&error))?;
@@ -70,10 +72,10 @@ impl Writer {
         }
     }
 
-    /// Makes everything appended durable.
+    /// Makes all appended lines durable.
     ///
     /// # Errors
-    /// When it is not, or the file is gone with it.
+    /// Fails if this or an earlier fsync failed, or if the file has been deleted.
     pub(crate) fn sync(&mut self) -> Result<(), ConnectorError> {
         let synced = match self.failed.take() {
             Some(error) => Err(error),
@@ -91,7 +93,8 @@ impl Writer {
     }
 }
 
-/// The file, its name durable, and whether it ends inside a line.
+/// Opens or creates the file and fsyncs its folder. Also returns whether the file ends in a partial
+/// line.
 fn open(path: &Path, allowed: &AllowedPaths) -> io::Result<(File, bool)> {
     let mut file = allowed.open(path, OpenOptions::new().read(true).append(true).create(true))?;
     let place = allowed.resolve(path)?;

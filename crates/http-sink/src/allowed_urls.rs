@@ -7,7 +7,7 @@ use highwater_connector::text::shell_word;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-/// The server setting that holds the list.
+/// The server setting that lists the URLs to which HTTP sinks may send.
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
 /// URL prefixes that are compared by scheme, host, port and whole path segments. The default allows
@@ -32,8 +32,8 @@ impl AllowedUrls {
         (1..).zip(entries).map(entry).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns the reason and the remedy if the URL is not allowed. The message names only the
-    /// origin, because many services put a token into the path.
+    /// Checks that the URL is allowed. The error gives the reason and the remedy. It names only the
+    /// URL's origin, because many services put a token into the path.
     pub(crate) fn check(&self, url: &Url) -> Result<(), String> {
         if self.0.iter().any(|prefix| covers(prefix, url)) {
             return Ok(());

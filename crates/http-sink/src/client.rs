@@ -13,11 +13,13 @@ use crate::message::{Message, hashed};
 use crate::response::retry_after;
 use crate::settings::{Body, Settings, URL};
 
-/// A response body is read only so that its connection can be reused, and within these limits.
+/// Maximum number of bytes read from a response body. The body is read only so that the connection
+/// can be reused.
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Many servers close an idle connection after 5 s, and a request that races with that fails.
+/// Time after which an idle connection is closed. Many servers close theirs after 5 s, and a
+/// request that races with that close fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The parts of a request that are the same in every attempt.
@@ -63,7 +65,7 @@ impl Client {
         Ok(Self { http, settings })
     }
 
-    /// Makes one attempt. The error is the reason that no response arrived.
+    /// Sends the request once. The error is the reason that no response arrived.
     pub(crate) async fn post(&self, Request { id, body }: &Request) -> Result<Response, String> {
         let Settings { url, signer, timeout: limit, .. } = &self.settings;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();

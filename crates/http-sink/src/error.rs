@@ -22,7 +22,8 @@ pub(crate) fn unavailable(what: String) -> ConnectorError {
     ConnectorError::again("HTTP_SINK_UNAVAILABLE", ErrorKind::Sink, what).keeping(KEPT)
 }
 
-/// The status concerns the URL or the credentials, not a record.
+/// Returns the error for a status that indicates a wrong URL or credentials, rather than a bad
+/// record.
 pub(crate) fn refused(origin: &str, status: StatusCode) -> ConnectorError {
     let fix = match status.as_u16() {
         300..=399 => format!("set {URL} to the final address, because redirects are not followed"),
@@ -36,7 +37,8 @@ pub(crate) fn refused(origin: &str, status: StatusCode) -> ConnectorError {
     stopped(format!("{origin} answered {}", status_text(status)), remedy)
 }
 
-/// Some receivers answer a wrong signature or token with the status of a bad record.
+/// Returns the error for `count` consecutive rejected records. Some receivers answer a wrong
+/// signature or token with the status of a bad record.
 pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> ConnectorError {
     let what = format!(
         "{origin} rejected {count} records in a row, the last with {}, so the cause is probably \

@@ -26,7 +26,7 @@ pub(crate) struct Message {
     /// message in order with all others of its partition.
     pub(crate) order_key: Option<u64>,
     pub(crate) json: Bytes,
-    /// The record for a dead letter.
+    /// The original record, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
 }
 

@@ -13,7 +13,8 @@ use crate::message::Message;
 
 /// The queue takes no more messages once it holds this many bytes.
 const MAX_BYTES: usize = 32 << 20;
-/// The queue holds two batches for each request, within these bounds.
+/// The lower and upper bounds of the queue's capacity, in messages. Within them, the queue holds
+/// two batches for each concurrent request.
 const CAPACITY: (usize, usize) = (1000, 20_000);
 
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +43,7 @@ struct Partition {
 
 pub(crate) struct Queue {
     limits: Limits,
-    /// The partition that was served longest ago comes first.
+    /// The queued partitions, least recently served first.
     partitions: VecDeque<Partition>,
     len: usize,
     bytes: usize,
@@ -114,8 +115,9 @@ impl Queue {
         durable
     }
 
-    /// From now on, takes only messages that later ones have overtaken. The durable offset then
-    /// covers everything that was sent, and the partition's next owner repeats nothing.
+    /// Starts draining these partitions: a message is sent only if a later one has already been
+    /// sent. The durable offset then covers everything that was sent, and the partition's next
+    /// owner repeats nothing.
     pub(crate) fn drain(&mut self, names: &[TopicPartition]) {
         self.partitions.iter_mut().for_each(|it| it.is_draining |= names.contains(&it.name));
     }

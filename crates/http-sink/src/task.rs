@@ -28,10 +28,11 @@ pub(crate) struct HttpTask {
     client: Arc<Client>,
     converter: JsonConverter,
     topic_ids: HashMap<Arc<str>, String>,
-    /// Set once the worker has offered a raw record, which it never does with transforms. A record
-    /// that transforms have emptied also looks raw, and its stored bytes must not be sent.
+    /// True once the worker has offered a raw record, which shows that the connector has no
+    /// transforms. Without this flag, a record that transforms have emptied would look raw, and its
+    /// stored bytes would be sent.
     gets_raw: AtomicBool,
-    /// Exists between `start` and `stop`.
+    /// The delivery engine. `None` before `start` and after `stop`.
     engine: Option<Arc<Engine>>,
 }
 
@@ -77,7 +78,8 @@ impl HttpTask {
     }
 }
 
-/// The worker drops a task that does not stop in time, and its requests must end with it.
+/// Cancels the task's requests. The worker drops a task that does not stop in time, and the
+/// requests must end with the task.
 impl Drop for HttpTask {
     fn drop(&mut self) {
         self.end();

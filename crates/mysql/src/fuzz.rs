@@ -18,10 +18,10 @@ use crate::binlog::transaction::{Assembler, Step};
 use crate::position::{Gtids, Offset};
 use crate::schema::{Definition, Kind, Layout};
 
-/// A parser's name, and the function that gives it any bytes.
+/// A parser's name, and the function that feeds it arbitrary bytes.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// The fuzz targets of this crate, by name.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("mysql-binlog", binlog),
     ("mysql-json", document),
@@ -29,7 +29,8 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("mysql-offset", offset),
 ];
 
-/// Takes the events of a binary log file. Their checksums are recomputed, so that damage gets past them.
+/// Fuzzes the binary log decoder with the events of one file. Checksums are recomputed, so that
+/// damaged events pass verification.
 fn binlog(mut bytes: &[u8]) {
     let flavor =
         if bytes.windows(7).any(|it| it == b"MariaDB") { Flavor::MariaDb } else { Flavor::MySql };
@@ -92,7 +93,8 @@ fn decode(
     Ok(())
 }
 
-/// Takes a document after its length, and then the edits of a partial update.
+/// Fuzzes the JSON decoder. The input is a length-prefixed document, followed by the edits of a
+/// partial update.
 fn document(bytes: &[u8]) {
     let mut reader = Reader(bytes);
     if let Ok(document) = reader.packed_bytes() {

@@ -17,7 +17,7 @@ impl TableName {
         Self { database: database.to_owned(), table: table.to_owned() }
     }
 
-    /// Reads a name as it is displayed.
+    /// Parses a table name from its `Display` form.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let unquoted = |part: &str| match part.strip_prefix('"').and_then(|it| it.strip_suffix('"'))
         {

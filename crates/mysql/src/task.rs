@@ -12,7 +12,7 @@ use crate::engine::{Channels, Engine, Message, Status};
 use crate::error::{Result, connection};
 use crate::settings::Settings;
 
-/// The limit on one poll; the contract is 200 ms.
+/// Maximum duration of one poll. The connector contract allows 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
 struct Running {
@@ -80,7 +80,7 @@ impl SourceTask for MySqlTask {
         Ok(Vec::new())
     }
 
-    /// The server keeps its files for a fixed time, so there is nothing to confirm.
+    /// Does nothing: the server retains binlog files for a fixed time and needs no confirmation.
     async fn committed(&mut self, _position: &dyn Position) -> Result<()> {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The connector: one value for all PostgreSQL sources.
+//! The `SourceConnector` implementation, shared by all PostgreSQL sources.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::snapshot::request;
 use crate::startup::{self, Connections, forms_unstated};
 use crate::task::PostgresTask;
 
-/// Names that `connector.class` may give.
+/// The accepted values of `connector.class`.
 const CLASSES: &[&str] = &[
     "io.highwater.postgres.PostgresConnector",
     "postgres",
@@ -30,14 +30,14 @@ const CLASSES: &[&str] = &[
     "io.debezium.connector.postgresql.PostgresConnector",
 ];
 
-/// Captures the changes of PostgreSQL databases; see the crate.
+/// The source connector that captures changes from PostgreSQL. See the crate documentation.
 #[derive(Clone, Debug)]
 pub struct PostgresConnector {
     definition: ConfigDef,
 }
 
 impl PostgresConnector {
-    /// The connector.
+    /// Creates the connector with its configuration definition.
     pub fn new() -> Self {
         Self { definition: definition() }
     }
@@ -115,7 +115,7 @@ impl SourceConnector for PostgresConnector {
                 let ConnectorError { what, remedy, .. } = forms_unstated(wanted);
                 return Ok(OffsetVerdict::Refused { what, remedy });
             }
-            // What lies between the slot and Debezium's position was delivered, by Debezium.
+            // Debezium already delivered the changes between the slot and its own position.
             change.allow_skip |= change.current.is_none();
         }
         let Connections { catalog, server, .. } = Connections::open(&settings).await?;
@@ -202,8 +202,8 @@ impl SourceConnector for PostgresConnector {
         Ok(Some(format!("{place} was dropped; publication {publication} was kept")))
     }
 
-    /// A stored offset names the last event that is delivered, inside a transaction too, and the slot
-    /// decodes what is not confirmed again, event by event the same.
+    /// Exactly-once is supported: an offset names the last delivered event, even inside a
+    /// transaction, and the slot decodes unconfirmed WAL into the same events again.
     fn exactly_once(&self, _config: &Config) -> ExactlyOnce {
         ExactlyOnce::Supported
     }

@@ -1,4 +1,4 @@
-//! The codes of this connector, and the errors that several parts share.
+//! The connector's error codes, and the errors that several modules share.
 
 use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
@@ -13,22 +13,22 @@ pub(crate) fn begin_again(slot: Option<&str>) -> String {
     start_over_remedy(&format!("start over with a new snapshot{slot}"))
 }
 
-/// What drops a slot by hand.
+/// Returns the SQL statement that drops a slot.
 pub(crate) fn drop_statement(slot: &str) -> String {
     format!("SELECT pg_drop_replication_slot({})", literal(slot))
 }
 
-/// Stable codes, one a condition.
+/// Stable error codes, one for each condition.
 pub mod code {
     pub use highwater_database::postgres::code::*;
 
-    /// The configuration does not hold together.
+    /// The configuration is invalid.
     pub const CONFIG: &str = "PG_CONFIG";
     /// The server refuses the user or the password.
     pub const LOGIN: &str = "PG_LOGIN_REFUSED";
     /// The server refuses a statement.
     pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
-    /// The server is older than what is read.
+    /// The server version is not supported.
     pub const VERSION: &str = "PG_VERSION";
     /// `wal_level` is not `logical`.
     pub const WAL_LEVEL: &str = "PG_WAL_LEVEL";
@@ -50,21 +50,21 @@ pub mod code {
     pub const PUBLISH: &str = "PG_PUBLICATION_OPERATIONS";
     /// The publication has a row filter on a captured table.
     pub const FILTER: &str = "PG_PUBLICATION_FILTER";
-    /// The publication is not there, or not any more.
+    /// The publication does not exist or was dropped.
     pub const PUBLICATION: &str = "PG_PUBLICATION_MISSING";
-    /// A captured table is not in the publication any more, or was not all the time.
+    /// A captured table was removed from the publication, at least temporarily.
     pub const PUBLICATION_CHANGED: &str = "PG_PUBLICATION_CHANGED";
-    /// A slot that was to be dropped stays.
+    /// A request to drop a slot was rejected.
     pub const SLOT_NOT_DROPPED: &str = "PG_SLOT_NOT_DROPPED";
-    /// A table of the include list is not there.
+    /// A table in the include list does not exist.
     pub const TABLE: &str = "PG_TABLE_MISSING";
     /// Nothing would be captured.
     pub const NO_TABLES: &str = "PG_NO_TABLES";
     /// The stored offset cannot be read.
     pub const OFFSET: &str = "PG_OFFSET_UNREADABLE";
-    /// A position is stored and the slot is gone.
+    /// A position is stored, but the slot does not exist.
     pub const SLOT_MISSING: &str = "PG_SLOT_MISSING";
-    /// The slot's log was removed by the server.
+    /// The server invalidated the slot, for example by removing its WAL.
     pub const SLOT_LOST: &str = "PG_SLOT_LOST";
     /// The slot belongs to another plugin.
     pub const SLOT_PLUGIN: &str = "PG_SLOT_PLUGIN";
@@ -72,39 +72,39 @@ pub mod code {
     pub const SLOT_DATABASE: &str = "PG_SLOT_DATABASE";
     /// Another process reads the slot.
     pub const SLOT_ACTIVE: &str = "PG_SLOT_ACTIVE";
-    /// A slot stands and no offset is stored.
+    /// A slot exists, but no offset is stored.
     pub const SLOT_FOREIGN: &str = "PG_SLOT_WITHOUT_OFFSET";
     /// The server may remove WAL that the slot needs.
     pub const SLOT_AT_RISK: &str = "PG_SLOT_AT_RISK";
-    /// The slot holds back much WAL.
+    /// The slot retains a large amount of WAL.
     pub const WAL_HELD: &str = "PG_WAL_HELD";
-    /// Slots may hold back WAL without bound.
+    /// Slots may retain WAL without limit.
     pub const WAL_UNLIMITED: &str = "PG_WAL_UNLIMITED";
     /// The publication lacks captured tables.
     pub const PUBLICATION_DRIFT: &str = "PG_PUBLICATION_DRIFT";
-    /// Open transactions keep the slot from being made.
+    /// Open transactions block the creation of the slot.
     pub const SLOT_WAITS: &str = "PG_SLOT_WAITS";
     /// The stored position belongs to another server.
     pub const OTHER_SERVER: &str = "PG_OTHER_SERVER";
-    /// The server's history leaves the stored one before the position.
+    /// The server's timeline forked from the stored timeline before the stored position.
     pub const TIMELINE: &str = "PG_TIMELINE_FORKED";
-    /// The stored position lies beyond the server's log.
+    /// The stored position is after the end of the server's WAL.
     pub const AHEAD: &str = "PG_POSITION_AHEAD";
     /// The slot was moved past the stored position.
     pub const BEHIND: &str = "PG_POSITION_BEHIND_SLOT";
-    /// A transaction that was delivered in part came otherwise, or not at all.
+    /// A partly delivered transaction was resent with different events, or not resent.
     pub const TRANSACTION: &str = "PG_TRANSACTION_CHANGED";
-    /// The stream holds something that this release does not know.
+    /// The replication stream contains a message that this release cannot decode.
     pub const STREAM: &str = "PG_STREAM_UNREADABLE";
     /// A value has no JSON form.
     pub const VALUE: &str = "PG_VALUE_UNREADABLE";
-    /// A row is above the record limit.
+    /// A row exceeds the record size limit.
     pub const TOO_LARGE: &str = "PG_RECORD_TOO_LARGE";
-    /// Debezium's offset, and a configuration that does not state its forms.
+    /// The offset is Debezium's, but the configuration does not set Debezium's value modes.
     pub const FORMS: &str = "PG_FORMS_UNSTATED";
-    /// A key column whose form in Debezium is not known.
+    /// Debezium's representation of a key column is unknown.
     pub const KEY_FORM: &str = "PG_KEY_FORM";
-    /// A table has no topic of its own.
+    /// A table's topic name is invalid or collides with that of another table.
     pub const TOPIC_NAME: &str = "PG_TOPIC_NAME";
     /// A captured table's contents changed without row events.
     pub const TABLE_CHANGED: &str = "PG_TABLE_CHANGED";
@@ -116,11 +116,11 @@ pub mod code {
     pub const STATE: &str = "PG_TABLE_STATE_LOST";
     /// A failover or standby setting puts the slot at risk.
     pub const FAILOVER: &str = "PG_FAILOVER_SETUP";
-    /// A table was rewritten while it was to be read.
+    /// A table was rewritten during its snapshot.
     pub const REWRITTEN: &str = "PG_TABLE_REWRITTEN";
 }
 
-/// The stream holds something that cannot be read (rule R5).
+/// Returns the error for stream contents that cannot be decoded (rule R5).
 pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
     ConnectorError::stop(
         code::STREAM,
@@ -136,31 +136,31 @@ impl From<DecodeError> for ConnectorError {
     }
 }
 
-/// What to do when a login is refused.
+/// The remedy for a rejected login.
 pub(crate) const LOGIN_REMEDY: &str =
     "check database.user, database.password, database.sslmode and the server's pg_hba.conf";
 
-/// Conditions of the server that decide what happens next (manual, appendix A).
+/// The SQLSTATE codes that affect error handling (manual, appendix A).
 pub(crate) mod sqlstate {
     pub(crate) const INVALID_AUTHORIZATION: &str = "28000";
     pub(crate) const INVALID_PASSWORD: &str = "28P01";
     pub(crate) const INVALID_CATALOG_NAME: &str = "3D000";
     pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
-    /// A database in `SQL_ASCII` holds bytes that are no text.
+    /// A `SQL_ASCII` database contains bytes that are not valid text.
     pub(crate) const CHARACTER_NOT_IN_REPERTOIRE: &str = "22021";
     /// A value has a character that the database's encoding does not map to UTF-8.
     pub(crate) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
     pub(crate) const INTERNAL_ERROR: &str = "XX000";
     pub(crate) const TOO_MANY_CONNECTIONS: &str = "53300";
     pub(crate) const OBJECT_IN_USE: &str = "55006";
-    /// An invalidated slot among others.
+    /// Reported for an invalidated slot, among other causes.
     pub(crate) const NOT_IN_PREREQUISITE_STATE: &str = "55000";
     pub(crate) const UNDEFINED_OBJECT: &str = "42704";
     pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
     pub(crate) const UNDEFINED_FILE: &str = "58P01";
-    /// An operator ended the connection, or the server stops.
+    /// An operator terminated the connection, or the server is shutting down.
     pub(crate) const ADMIN_SHUTDOWN: &str = "57P01";
-    /// Another process of the server died, so that all connections end.
+    /// Another server process crashed, which ends all connections.
     pub(crate) const CRASH_SHUTDOWN: &str = "57P02";
     /// The server starts, recovers or stops.
     pub(crate) const CANNOT_CONNECT_NOW: &str = "57P03";
@@ -181,14 +181,14 @@ pub(crate) mod sqlstate {
     }
 }
 
-/// What a server answered instead of what was asked for.
+/// An error response from the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ServerError {
-    /// What it was asked for.
+    /// The operation that failed.
     pub(crate) doing: String,
-    /// Which condition; see [`sqlstate`].
+    /// The error code; see [`sqlstate`].
     pub(crate) sqlstate: String,
-    /// Its words.
+    /// The server's message text.
     pub(crate) message: String,
 }
 
@@ -222,7 +222,7 @@ impl From<ServerError> for ConnectorError {
                     "fix the value in the table, then highwater connector restart {CONNECTOR_NAME}"
                 ),
             ),
-            // The server has one condition for all its limits and names the setting in its words.
+            // All connection limits share this SQLSTATE; only the message names the setting.
             sqlstate::TOO_MANY_CONNECTIONS if message.contains("max_wal_senders") => Self::again(
                 code::SENDERS_FULL,
                 ErrorKind::Source,
@@ -231,7 +231,7 @@ impl From<ServerError> for ConnectorError {
                 ),
             ),
             sqlstate::OBJECT_IN_USE => Self::again(code::SLOT_ACTIVE, ErrorKind::Source, what),
-            // One condition again for whatever is not ready; only its words name the slot.
+            // This SQLSTATE has many causes; only the message identifies a slot problem.
             sqlstate::NOT_IN_PREREQUISITE_STATE if message.contains("slot") => stop(
                 code::SLOT_LOST,
                 ErrorKind::Position,
@@ -256,7 +256,7 @@ impl From<ServerError> for ConnectorError {
     }
 }
 
-/// The error of a query.
+/// Converts a query error to a `ConnectorError`.
 pub(crate) fn from_query(doing: &str, error: &tokio_postgres::Error) -> ConnectorError {
     match error.as_db_error() {
         Some(answer) => ServerError {
@@ -278,7 +278,7 @@ pub(crate) fn from_query(doing: &str, error: &tokio_postgres::Error) -> Connecto
     }
 }
 
-/// An error with its causes.
+/// Formats an error with its chain of causes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! Which tables are captured: include and exclude lists, as in Debezium.
+//! Selects the captured tables by include and exclude lists, as Debezium does.
 
 use highwater_cdc::debezium::Options;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
@@ -17,23 +17,23 @@ pub(crate) enum LeftOut {
     ChildOf(TableName),
 }
 
-/// The four lists. An item is a regular expression that has to match the whole name, whatever
-/// its case.
+/// The include and exclude lists for schemas and tables. Each item is a case-insensitive regular
+/// expression that must match the whole name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
     schemas: NameFilter,
     tables: NameFilter,
-    /// A table that is captured whatever the lists say: the signal table.
+    /// The signal table, which is captured regardless of the lists.
     extra: Option<String>,
-    /// Whether the table of PostGIS counts as a system table, as in Debezium.
+    /// Whether PostGIS's `spatial_ref_sys` counts as a system table, as in Debezium.
     ignores_postgis: bool,
 }
 
 impl Filter {
-    /// The filter of these four lists, each of items separated by commas.
+    /// Creates a filter from four comma-separated lists.
     ///
     /// # Errors
-    /// When an item is no regular expression that this release takes.
+    /// When an item is not a supported regular expression.
     pub(crate) fn new(
         include_schemas: &str,
         exclude_schemas: &str,
@@ -46,7 +46,7 @@ impl Filter {
         Ok(Self { schemas, tables: lists(include_tables, exclude_tables)?, ..Self::default() })
     }
 
-    /// Returns the filter under these options.
+    /// Applies the signal table and Debezium's defaults from `options`.
     pub(crate) fn with(self, options: &Options) -> Self {
         let extra = options.signal_table.as_ref().map(|name| name.replace('"', ""));
         Self { extra, ignores_postgis: options.has_defaults, ..self }
@@ -110,12 +110,13 @@ impl Filter {
         self.includes() || !self.schemas.include.is_empty()
     }
 
-    /// Whether tables are captured by naming them.
+    /// Returns true if `table.include.list` is set.
     pub(crate) const fn includes(&self) -> bool {
         !self.tables.include.is_empty()
     }
 
-    /// Returns the items of the other three lists that match none of these tables, each with its key.
+    /// Returns the items of `table.exclude.list` and the schema lists that match none of `tables`,
+    /// each with its configuration key.
     pub(crate) fn ineffective(&self, tables: &[&TableName]) -> Vec<(&'static str, &str)> {
         let names: Vec<String> = tables.iter().map(|table| table.plain()).collect();
         let schemas: Vec<String> = tables.iter().map(|table| table.schema.clone()).collect();
@@ -130,7 +131,7 @@ impl Filter {
             .collect()
     }
 
-    /// Items of `table.include.list` that match none of these tables.
+    /// Returns the items of `table.include.list` that match none of `tables`.
     pub(crate) fn unmatched<'a>(&'a self, tables: &[TableName]) -> Vec<&'a str> {
         let names: Vec<String> = tables.iter().map(TableName::plain).collect();
         self.tables.include.unmatched(&names)

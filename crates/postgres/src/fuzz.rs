@@ -1,5 +1,5 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`. Each takes any bytes;
-//! a panic, or much memory for little input, is a fault.
+//! Fuzz targets (rule T5): one function for each parser, run by `testing/fuzz`. Each accepts
+//! arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::table_name::TableName;
 use crate::tracking::{StoredRecords, Tracker};
 use crate::xid::Visibility;
 
-/// A parser's name, and the function that gives it any bytes.
+/// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
 
-/// Names and functions.
+/// The fuzz targets of this crate.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("postgres-stream", stream),
     ("pgoutput", pgoutput),
@@ -44,10 +44,10 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("postgres-visibility", visibility),
 ];
 
-/// Bound of a frame here; the real one depends on the largest record.
+/// The frame size limit for fuzzing. The production limit depends on the largest record.
 const LIMIT: usize = 8 << 10;
 
-/// What a server sends, in pieces as a network delivers them: frames of all kinds.
+/// Feeds the input to the frame parser in small pieces, and decodes each frame.
 fn stream(input: &[u8]) {
     let mut buffer = FrameBuffer::new(LIMIT);
     let mut decoder = Decoder::default();
@@ -77,7 +77,7 @@ fn take(decoder: &mut Decoder, frame: Frame) {
     }
 }
 
-/// One message, inside and outside of a streamed part, and its cut-off beginnings.
+/// Decodes one message inside a streamed block, outside one, and as a truncated row.
 fn pgoutput(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
     let _ = Decoder::default().decode(bytes.clone());
@@ -88,7 +88,7 @@ fn pgoutput(input: &[u8]) {
     let _ = cut_row(bytes);
 }
 
-/// The number of columns, then rows.
+/// Parses `COPY` rows. The first input byte is the number of columns.
 fn copy(input: &[u8]) {
     let Some((columns, rows)) = input.split_first() else { return };
     for line in rows.split(|byte| *byte == b'\n') {
@@ -98,7 +98,7 @@ fn copy(input: &[u8]) {
     }
 }
 
-/// Bodies of authentication messages, each behind its length in two bytes, in one dialogue.
+/// Runs an authentication exchange. Each message body in the input follows a two-byte length.
 fn auth(mut input: &[u8]) {
     let settings = Settings::sample();
     let mut dialogue = Authentication::new(&settings.login, None);
@@ -115,7 +115,7 @@ fn auth(mut input: &[u8]) {
 fn offset(input: &[u8]) {
     let Ok(offset) = serde_json::from_slice::<SourceOffset>(input) else { return };
     let Ok(stored) = StoredOffset::read(&offset) else { return };
-    // An intent drops the position that somebody may have put into it, and no more.
+    // Writing an intent drops its position; everything else must round-trip.
     let written = stored.write();
     let again = StoredOffset::read(&written).map(|again| again.write());
     assert!(matches!(&again, Ok(again) if *again == written), "{written:?}: {again:?}");
@@ -128,7 +128,7 @@ fn config(input: &[u8]) {
     }
 }
 
-/// A list, and behind a line feed a name to match.
+/// Matches a name against a list. The input is the list, a line feed and the name.
 fn include(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (list, name) = text.split_once('\n').unwrap_or((text, "public.orders"));
@@ -152,7 +152,8 @@ fn condition(input: &[u8]) {
     let _ = crate::condition::check_quoting(&String::from_utf8_lossy(input));
 }
 
-/// An offset, then the values of the state topic, one on each line.
+/// Loads table state. The first input line is an offset, and each further line a value of the state
+/// topic.
 fn table_state(input: &[u8]) {
     let mut lines = input.split(|byte| *byte == b'\n');
     let offset = lines.next().and_then(|line| serde_json::from_slice(line).ok());
@@ -175,7 +176,7 @@ fn visibility(input: &[u8]) {
     let _ = Visibility::parse(&String::from_utf8_lossy(input)).map(|it| it.has_ended(3));
 }
 
-/// Whatever the source sends for a value, what is written is JSON.
+/// Checks that any value text encodes to valid JSON.
 fn json(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let kinds = [LogicalType::Text, LogicalType::Boolean, LogicalType::Float64];

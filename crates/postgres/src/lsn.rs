@@ -7,14 +7,14 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct Lsn(pub u64);
 
-/// A text that is no LSN.
+/// The error for text that is not a valid LSN.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0:?} is not a valid LSN; expected a value such as 16/B374D848")]
 pub struct LsnError(String);
 
 impl Lsn {
-    /// Eight hex digits, a slash and eight more: byte order is the log's order, and `pg_lsn` reads
-    /// it.
+    /// Formats the LSN with eight hex digits in each half. The text sorts in WAL order, and is
+    /// valid input for `pg_lsn`.
     pub fn sortable(self) -> String {
         format!("{:08X}/{:08X}", self.0 >> 32, self.0 & 0xFFFF_FFFF)
     }

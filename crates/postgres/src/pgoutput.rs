@@ -1,7 +1,7 @@
-//! Decoder of the pgoutput plugin's messages, protocol versions 1 to 4.
+//! Decodes the messages of the pgoutput plugin, protocol versions 1 to 4.
 //!
-//! Layouts: PostgreSQL manual, "Logical Replication Message Formats". Values stay slices of the
-//! received bytes. A message that is not known is an error, never skipped (rule R5).
+//! The layouts are in the PostgreSQL manual, "Logical Replication Message Formats". Values remain
+//! slices of the received bytes. An unknown message is an error, and is never skipped (rule R5).
 
 use bytes::Bytes;
 
@@ -14,11 +14,11 @@ use crate::lsn::Lsn;
 pub enum Message {
     /// A transaction begins; `commit_lsn` is where its commit record starts.
     Begin { commit_lsn: Lsn, commit_time: PgTime, xid: u32 },
-    /// It ends; `end_lsn` is where its commit record ends.
+    /// A transaction commits; `end_lsn` is where its commit record ends.
     Commit { commit_lsn: Lsn, end_lsn: Lsn, commit_time: PgTime },
     /// The transaction was replayed from another server.
     Origin { commit_lsn: Lsn, name: String },
-    /// The shape of a table, before its first row and after each change.
+    /// A table's definition, sent before its first row and after each schema change.
     Relation(Relation),
     /// A type that is not built in; for a domain the name is its base type's.
     Type { oid: u32, schema: String, name: String },
@@ -26,27 +26,27 @@ pub enum Message {
     Insert { relation: u32, new: Tuple },
     /// A changed row.
     Update { relation: u32, old: Option<OldTuple>, new: Tuple },
-    /// A removed row.
+    /// A deleted row.
     Delete { relation: u32, old: OldTuple },
-    /// Emptied tables.
+    /// Truncated tables.
     Truncate { relations: Vec<u32>, cascade: bool, restart_identity: bool },
-    /// `pg_logical_emit_message`.
+    /// A message from `pg_logical_emit_message`.
     Logical { transactional: bool, lsn: Lsn, prefix: String, content: Bytes },
-    /// A part of a transaction in progress begins.
+    /// A streamed block of an in-progress transaction begins.
     StreamStart { xid: u32, first: bool },
-    /// That part ends.
+    /// The streamed block ends.
     StreamStop,
-    /// A transaction sent in parts is committed.
+    /// A streamed transaction is committed.
     StreamCommit { xid: u32, commit_lsn: Lsn, end_lsn: Lsn, commit_time: PgTime },
-    /// A transaction sent in parts, or a subtransaction of it, is rolled back.
+    /// A streamed transaction, or one of its subtransactions, is rolled back.
     StreamAbort { xid: u32, subxid: u32, at: Option<(Lsn, PgTime)> },
     /// A prepared transaction begins.
     BeginPrepare { prepare_lsn: Lsn, end_lsn: Lsn, time: PgTime, xid: u32, gid: String },
-    /// It is prepared.
+    /// A transaction is prepared for two-phase commit.
     Prepare { prepare_lsn: Lsn, end_lsn: Lsn, time: PgTime, xid: u32, gid: String },
-    /// It is committed.
+    /// A prepared transaction is committed.
     CommitPrepared { commit_lsn: Lsn, end_lsn: Lsn, time: PgTime, xid: u32, gid: String },
-    /// It is rolled back.
+    /// A prepared transaction is rolled back.
     RollbackPrepared {
         prepare_end_lsn: Lsn,
         end_lsn: Lsn,
@@ -55,11 +55,11 @@ pub enum Message {
         xid: u32,
         gid: String,
     },
-    /// A transaction sent in parts is prepared.
+    /// A streamed transaction is prepared.
     StreamPrepare { prepare_lsn: Lsn, end_lsn: Lsn, time: PgTime, xid: u32, gid: String },
 }
 
-/// Microseconds since 2000-01-01 UTC, as PostgreSQL counts.
+/// A PostgreSQL timestamp: microseconds since 2000-01-01 UTC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PgTime(pub i64);
 
@@ -67,23 +67,23 @@ impl PgTime {
     /// Microseconds from 1970-01-01 to 2000-01-01.
     const EPOCH_US: i64 = 946_684_800_000_000;
 
-    /// Microseconds since 1970-01-01 UTC.
+    /// Returns the microseconds since 1970-01-01 UTC.
     pub const fn unix_us(self) -> i64 {
         self.0.saturating_add(Self::EPOCH_US)
     }
 
-    /// The time that is `us` microseconds after 1970-01-01 UTC.
+    /// Converts from microseconds since 1970-01-01 UTC.
     pub const fn from_unix_us(us: i64) -> Self {
         Self(us.saturating_sub(Self::EPOCH_US))
     }
 }
 
-/// What a table's rows are identified by in its log records.
+/// The columns that identify a table's rows in the WAL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaIdentity {
     /// The primary key.
     Default,
-    /// Nothing.
+    /// No columns.
     Nothing,
     /// The whole row.
     Full,
@@ -92,7 +92,7 @@ pub enum ReplicaIdentity {
 }
 
 impl ReplicaIdentity {
-    /// The identity with the letter that the catalog and the protocol use.
+    /// Parses the letter that the catalog and the protocol use for a replica identity.
     ///
     /// # Errors
     /// For any other letter.
@@ -107,16 +107,16 @@ impl ReplicaIdentity {
     }
 }
 
-/// The shape of a table as the stream gives it.
+/// A table's definition in a Relation message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Relation {
     /// OID of the table.
     pub oid: u32,
-    /// Its schema.
+    /// The schema name.
     pub schema: String,
-    /// Its name.
+    /// The table name.
     pub table: String,
-    /// What identifies its rows.
+    /// The table's replica identity.
     pub identity: ReplicaIdentity,
     /// Published columns, in the table's order.
     pub columns: Vec<RelationColumn>,
@@ -125,13 +125,13 @@ pub struct Relation {
 /// One column of a [`Relation`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelationColumn {
-    /// Whether it is part of the replica identity.
+    /// Whether the column is part of the replica identity.
     pub key: bool,
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// OID of its type.
+    /// The OID of the column's type.
     pub type_oid: u32,
-    /// Modifier of its type, -1 for none.
+    /// The type modifier, or -1 for none.
     pub type_modifier: i32,
 }
 
@@ -148,21 +148,21 @@ pub enum Cell {
     Binary(Bytes),
 }
 
-/// The values of a row, one a column of its [`Relation`].
+/// The values of a row, one for each column of its [`Relation`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tuple(pub Vec<Cell>);
 
 /// The row before a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OldTuple {
-    /// Only the columns of the replica identity mean anything; the others are null.
+    /// Only the replica identity columns have values; the others are null.
     Key(Tuple),
     /// All columns.
     Full(Tuple),
 }
 
 impl OldTuple {
-    /// Its values.
+    /// Returns the row's values.
     pub const fn tuple(&self) -> &Tuple {
         match self {
             Self::Key(tuple) | Self::Full(tuple) => tuple,
@@ -170,18 +170,19 @@ impl OldTuple {
     }
 }
 
-/// Decodes messages of one session; knows whether it is inside a streamed part, where row
-/// messages carry the id of their subtransaction.
+/// Decodes the messages of one session. It tracks streamed blocks, in which row messages carry a
+/// subtransaction ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Decoder {
     in_stream: bool,
 }
 
 impl Decoder {
-    /// Decodes one message; the number is the (sub)transaction of a message of a streamed part.
+    /// Decodes one message. Inside a streamed block, also returns the message's (sub)transaction
+    /// ID.
     ///
     /// # Errors
-    /// When the message is unknown, damaged, or has bytes behind its end.
+    /// When the message is unknown, is malformed, or has trailing bytes.
     pub fn decode(&mut self, bytes: Bytes) -> Result<(Option<u32>, Message), DecodeError> {
         let mut cursor = Cursor::new(bytes);
         let tag = cursor.u8("message type")?;
@@ -245,7 +246,7 @@ fn streamed(tag: u8, cursor: &mut Cursor) -> Result<Message, DecodeError> {
         }
         b'A' => {
             let (xid, subxid) = (cursor.u32("xid")?, cursor.u32("subxid")?);
-            // Protocol version 4 with parallel streaming adds where and when.
+            // Protocol version 4 with parallel streaming adds the abort's LSN and time.
             let at = (cursor.left() > 0)
                 .then(|| Ok((cursor.lsn("abort LSN")?, time(cursor)?)))
                 .transpose()?;
@@ -282,7 +283,7 @@ fn time(cursor: &mut Cursor) -> Result<PgTime, DecodeError> {
     cursor.i64("time").map(PgTime)
 }
 
-/// A byte of flags in which no flag is defined.
+/// Reads a flags byte, which must be 0 because no flag is defined.
 fn flags(cursor: &mut Cursor) -> Result<(), DecodeError> {
     match cursor.u8("flags")? {
         0 => Ok(()),
@@ -391,8 +392,7 @@ fn logical(cursor: &mut Cursor) -> Result<Message, DecodeError> {
     Ok(Message::Logical { transactional, lsn, prefix, content: cursor.take(len, "message")? })
 }
 
-/// What can be told of a row message whose end was cut off: its table, and the first values of
-/// its first tuple.
+/// Returns the table OID and the leading values of the first tuple of a truncated row message.
 pub(crate) fn cut_row(prefix: Bytes) -> Option<(u32, Tuple)> {
     let mut cursor = Cursor::new(prefix);
     if !matches!(cursor.u8("message type"), Ok(b'I' | b'U' | b'D')) {

@@ -1,4 +1,4 @@
-//! Names of tables: as stored, as matched, and as written in SQL.
+//! Table names in their stored, matched and SQL forms.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,38 +8,40 @@ use highwater_connector::qualified_name;
 /// A table's schema and name, verbatim.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TableName {
-    /// Schema.
+    /// The schema name.
     pub schema: String,
-    /// Name inside the schema.
+    /// The table name within the schema.
     pub table: String,
 }
 
 impl TableName {
-    /// A name from its two parts.
+    /// Creates a name from its unquoted parts.
     pub fn new(schema: impl Into<String>, table: impl Into<String>) -> Self {
         Self { schema: schema.into(), table: table.into() }
     }
 
-    /// `schema.table` without any quoting: what include and exclude lists match, as in Debezium.
+    /// Returns `schema.table` without quoting. Include and exclude lists match this form, as in
+    /// Debezium.
     pub fn plain(&self) -> String {
         format!("{}.{}", self.schema, self.table)
     }
 
-    /// Both parts as quoted identifiers, for SQL.
+    /// Returns both parts as quoted SQL identifiers.
     pub fn sql(&self) -> String {
         format!("{}.{}", quoted(&self.schema), quoted(&self.table))
     }
 }
 
-/// The qualified name that records and table descriptions bear: `public.orders`, or
-/// `"My.Schema"."Order.Items"` where a part holds a dot or a quote, so that it can be taken apart.
+/// Formats the qualified name that records and table descriptions carry, such as `public.orders`. A
+/// part with a dot or a quote is quoted, as in `"My.Schema"."Order.Items"`, so that the name can be
+/// parsed.
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&qualified_name(&self.schema, &self.table))
     }
 }
 
-/// A text that is no qualified name.
+/// The error for text that is not a qualified table name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0:?} is not a qualified table name; expected a name such as public.orders")]
 pub struct NameError(String);
@@ -56,7 +58,7 @@ impl FromStr for TableName {
     }
 }
 
-/// The first part of a qualified name, and what follows it.
+/// Splits a qualified name into its first part, unquoted, and the rest.
 fn split_part(text: &str) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let end = text.find('.').unwrap_or(text.len());
@@ -76,12 +78,13 @@ fn split_part(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// An SQL identifier in quotes.
+/// Quotes an SQL identifier.
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A string literal, for SQL with `standard_conforming_strings` and for replication commands.
+/// Quotes a string literal, for SQL with `standard_conforming_strings` and for replication
+/// commands.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

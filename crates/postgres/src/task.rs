@@ -180,7 +180,7 @@ impl SourceTask for PostgresTask {
     }
 
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError> {
-        // Every position that comes here was made here.
+        // This task created every position that it receives, so parsing cannot fail.
         let Ok(stored) = StoredOffset::read(&position.offset()) else { return Ok(()) };
         self.stored = stored.state;
         self.delivery().into_iter().for_each(|it| it.tracker.set_stored(stored.tables));

@@ -8,10 +8,11 @@ use tokio::time::Instant;
 
 use crate::answer::Refusal;
 
-/// A rejection also applies to clients created this long after it, as part of the same start.
+/// Window after a rejection in which newly created clients count as part of the same start, and
+/// inherit the rejection.
 const SAME_START: Duration = Duration::from_secs(2);
 
-/// A rejection applies to no client after this time.
+/// Time after which a login rejection is forgotten.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// The login state of one set of credentials, shared by all clients that use them.

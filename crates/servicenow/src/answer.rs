@@ -1,4 +1,4 @@
-//! What an answer means: done, not done, or not known. Pure.
+//! Classifies a response as applied, not applied or of unknown outcome. No I/O.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -15,13 +15,13 @@ use crate::error::Error;
 use crate::row::{self, Row};
 use crate::transport::Unanswered;
 
-/// Characters of the instance's own words that are passed on.
+/// Maximum number of characters of an instance's error message that are passed on.
 const EXCERPT: usize = 500;
 
-/// No `Retry-After` is believed beyond this.
+/// Upper limit for a `Retry-After` delay.
 const LONGEST_PARK: Duration = Duration::from_secs(86_400);
 
-/// How words of a 409 begin that passes by itself.
+/// Word prefixes in a 409 message that indicate a transient conflict.
 const PASSING: [&str; 8] = [
     " try again",
     " temporar",
@@ -33,37 +33,39 @@ const PASSING: [&str; 8] = [
     " overload",
 ];
 
-/// Parts of the message of a request that the transaction quota ended (KB0866547).
+/// Phrases in the error message of a request that the transaction quota cancelled (KB0866547).
 const CANCELLED: [&str; 2] = ["maximum execution time", "transaction cancelled"];
 
-/// Why an attempt brought nothing.
+/// The reason why a request attempt failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    /// It is known not to be done, and may be tried again.
+    /// The request was not applied, and can be retried.
     #[error("{0}")]
     NotDone(String),
-    /// The same, and the instance has said when: the gate waits for that.
+    /// The request was rate-limited and not applied. The gate waits for the `Retry-After` time.
     #[error("the instance's rate limit was reached")]
     Parked,
-    /// The instance has ended it, done or not.
+    /// The instance ended the request with an internal error. The request may or may not have been
+    /// applied.
     #[error("{0}")]
     Failed(Refusal),
-    /// It may be done, or be done later.
+    /// The outcome is unknown: the request may have been applied, or may still be applied later.
     #[error("{0}")]
     Lost(String),
-    /// The same, and asking for fewer rows may help.
+    /// The outcome is unknown and the response is incomplete, so requesting fewer rows may help.
     #[error("{0}")]
     Overlong(String),
-    /// The same, but the time ran out before any row arrived, so a narrower query may help.
+    /// The outcome is unknown and the time ran out before any row arrived, so a narrower query may
+    /// help.
     #[error("{0}")]
     Cancelled(String),
     /// The request was processed, but its response is over the limit.
     #[error("the response exceeds snow.http.max.response.bytes")]
     TooLarge,
-    /// It is not done, and would not be.
+    /// The instance rejected the request, and would reject a retry too.
     #[error("{0}")]
     Refused(Refusal),
-    /// No request would be.
+    /// An error that would fail every request.
     #[error("{0}")]
     Fatal(Error),
 }
@@ -78,7 +80,7 @@ impl From<Unanswered> for Fault {
     }
 }
 
-/// An answer that says no.
+/// An error response from the instance.
 #[derive(Clone, Debug)]
 pub(crate) struct Refusal {
     pub(crate) status: u16,
@@ -92,21 +94,21 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// An answer that is whole and says yes.
+/// A complete, successful response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) request_id: Option<String>,
     pub(crate) date: Option<SystemTime>,
-    /// Rows that match the query, before limit and access rules.
+    /// Number of rows that match the query, before the limit and access rules are applied.
     pub(crate) count: Option<usize>,
     pub(crate) body: Bytes,
-    /// Its member `result`; empty where the status says all.
+    /// The body's `result` member. Empty for a response that has only a status.
     pub(crate) result: Bytes,
 }
 
 impl Answer {
-    /// Of a list: its rows, and their count before access rules.
+    /// Returns the rows of a list response, and their count before access rules are applied.
     pub(crate) fn rows(self) -> Result<(Vec<Row>, Option<usize>), Fault> {
         let rows = self.row_texts()?.into_iter().map(|text| Row::parse(text.get().as_bytes()));
         Ok((rows.collect(), self.count))
@@ -119,7 +121,7 @@ impl Answer {
         Ok(texts)
     }
 
-    /// Of the Aggregate API.
+    /// Returns the count in an Aggregate API response.
     pub(crate) fn counted(self) -> Result<usize, Fault> {
         let result: Value = self.parse()?;
         result["stats"]["count"].as_str().and_then(|count| count.parse().ok()).ok_or_else(misshapen)
@@ -137,7 +139,7 @@ pub(crate) fn misshapen() -> Fault {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Body<'a> {
-    /// The Batch API and the token endpoint have their own names for what was asked for.
+    /// The payload. The Batch API and the token endpoint use other names for it.
     #[serde(borrow, alias = "serviced_requests", alias = "access_token")]
     result: Option<&'a RawValue>,
     error: Value,
@@ -146,7 +148,7 @@ struct Body<'a> {
 }
 
 impl Body<'_> {
-    /// What the instance complains of, if it does.
+    /// Returns the error message in the body, or `None` if the body reports no error.
     fn complaint(&self) -> Option<String> {
         let Self { error, error_description, status, .. } = self;
         let parts = [error, error_description, &error["message"], &error["detail"]];
@@ -155,7 +157,7 @@ impl Body<'_> {
     }
 }
 
-/// Judges an answer; `redact` takes secrets out of what it says.
+/// Classifies a response as a success or a fault. `redact` removes secrets from its error message.
 pub(crate) fn judge(
     response: Response<Bytes>,
     redact: impl Fn(String) -> String,
@@ -173,7 +175,7 @@ pub(crate) fn judge(
     let parsed = parsed.unwrap_or_default();
     let (complaint, request_id) =
         (parsed.complaint(), text(headers, "x-transaction-id").map(Into::into));
-    // A row is made once the instance says 201, whatever becomes of the body.
+    // A 201 status means that the row was created, even if the body is unusable.
     if complaint.is_none() && matches!((status, parsed.result), (200, Some(_)) | (201 | 204, _)) {
         let result = body.slice_ref(parsed.result.map_or("", RawValue::get).as_bytes());
         let count = text(headers, "x-total-count").and_then(|count| count.parse().ok());
@@ -196,7 +198,7 @@ pub(crate) fn judge(
         408 | 499 => Fault::Lost(why),
         401 | 413 | 414 => Fault::Refused(refusal),
         400..500 if is_of_the_api => Fault::Refused(refusal),
-        // A proxy's 403 or 404 says nothing of a row.
+        // A proxy's 403 or 404 says nothing about the row.
         400..500 => Fault::NotDone(why),
         500 if is_of_the_api => Fault::Failed(refusal),
         _ => Fault::Lost(why),
@@ -228,7 +230,8 @@ fn date(headers: &HeaderMap, name: &str) -> Option<SystemTime> {
     httpdate::parse_http_date(text(headers, name)?).ok()
 }
 
-/// How long the instance wants to be left alone; a date counts by its own clock.
+/// Returns the `Retry-After` delay. A date is measured against the instance's clock, from the
+/// `Date` header.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let wait = match text(headers, "retry-after")?.parse() {
         Ok(seconds) => Duration::from_secs(seconds),

@@ -1,4 +1,4 @@
-//! How long to wait between attempts, and when they are used up.
+//! Backoff between request attempts, and the limits on retrying.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use crate::answer::Fault;
 use crate::keys;
 
-/// The keys `snow.retry.*`.
+/// The `snow.retry.*` settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retries {
     pub(crate) attempts: usize,
     elapsed: Duration,
     initial: Duration,
     max: Duration,
-    /// Draws the share of the longest pause that is kept.
+    /// Source of jitter: returns the fraction of the maximum delay to wait.
     pub(crate) jitter: fn() -> f64,
 }
 
@@ -45,7 +45,7 @@ impl Retries {
     }
 }
 
-/// The attempts at one thing.
+/// The retry state of one operation.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     retries: Retries,
@@ -54,7 +54,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// The pause after a fault, with full jitter. Being parked uses up neither attempts nor time.
+    /// Returns the delay after a fault, with full jitter. Waiting for `Retry-After` counts toward
+    /// neither the attempt limit nor the time limit.
     pub(crate) fn after(&mut self, fault: &Fault) -> Duration {
         if matches!(fault, Fault::Parked) {
             self.since = None;

@@ -1,4 +1,4 @@
-//! A request to the API, without where the instance is and who asks.
+//! An API request, without the instance's URL and the credentials.
 
 use std::fmt::Display;
 
@@ -20,12 +20,12 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Of a path below `/api/now/`.
+    /// Creates a request for a path below `/api/now/`.
     pub(crate) fn new(method: Method, path: &str) -> Self {
         Self { method, target: format!("/api/now/{path}"), body: Bytes::new() }
     }
 
-    /// The first rows that match a query.
+    /// Builds a request for the first `limit` rows that match a query.
     pub(crate) fn list(table: &str, query: &str, limit: usize) -> Self {
         Self::new(Method::GET, &format!("table/{table}"))
             .with("sysparm_query", query)
@@ -33,19 +33,20 @@ impl Call {
             .with("sysparm_suppress_pagination_header", true)
     }
 
-    /// How many rows match a query, by the Aggregate API: for where a gateway takes `X-Total-Count` out.
+    /// Builds an Aggregate API request that counts the rows matching a query. Used when a gateway
+    /// removes `X-Total-Count`.
     pub(crate) fn count(table: &str, query: &str) -> Self {
         Self::new(Method::GET, &format!("stats/{table}"))
             .with("sysparm_count", true)
             .with("sysparm_query", query)
     }
 
-    /// The cheapest question about a table.
+    /// Builds the cheapest possible request for a table.
     pub(crate) fn ping(table: &str) -> Self {
         Self::list(table, "", 1).with("sysparm_fields", "sys_id").with("sysparm_no_count", true)
     }
 
-    /// With a parameter, unless its value is empty.
+    /// Adds a query parameter, unless its value is empty.
     pub(crate) fn with(mut self, name: &str, value: impl Display) -> Self {
         let (value, joint) = (value.to_string(), if self.target.contains('?') { "&" } else { "?" });
         if !value.is_empty() {
@@ -59,7 +60,7 @@ impl Call {
     }
 }
 
-/// `name=value`, for a query or a form.
+/// Returns a percent-encoded `name=value` pair for a query or a form.
 pub(crate) fn pair(name: &str, value: &str) -> String {
     format!("{name}={}", utf8_percent_encode(value, RESERVED))
 }

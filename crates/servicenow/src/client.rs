@@ -1,4 +1,4 @@
-//! Asks an instance: in its turn, logged in, within a time.
+//! The client of an instance, which handles concurrency limits, authentication and timeouts.
 
 use std::sync::Arc;
 
@@ -32,11 +32,11 @@ pub(crate) struct Client {
     at_once: Arc<Semaphore>,
     token: tokio::sync::Mutex<Option<Token>>,
     clock: Mutex<Clock>,
-    /// Why the last request brought nothing, if so.
+    /// The error of the last request, or `None` if it succeeded.
     trouble: Mutex<Option<String>>,
 }
 
-/// The right to ask: within the instance's permits, and within the client's own.
+/// Permission to send one request, under both the instance's and the client's concurrency limits.
 pub(crate) struct Turn {
     _of_instance: Permit,
     _own: Option<OwnedSemaphorePermit>,
@@ -68,7 +68,8 @@ impl Client {
         }
     }
 
-    /// The instance's clock, once it has answered.
+    /// Returns the instance's current time. Fails until a response with a `Date` header has
+    /// arrived.
     pub(crate) fn now(&self) -> Result<Second, Error> {
         let unknown = || {
             Error::Unavailable(
@@ -78,7 +79,7 @@ impl Client {
         self.clock.lock().now().ok_or_else(unknown)
     }
 
-    /// In words, while nothing may be sent.
+    /// Describes the remaining `Retry-After` wait, or returns `None` if requests may be sent.
     pub(crate) fn parking(&self) -> Option<String> {
         let left = self.gate.parked_for()?.as_secs() + 1;
         Some(format!("waiting another {left} s, as the instance requested with Retry-After"))
@@ -88,7 +89,8 @@ impl Client {
         self.trouble.lock().clone()
     }
 
-    /// The rows of a list and their count before access rules, with as many attempts as it may take.
+    /// Sends a list request with retries. Returns the rows, and their count before access rules are
+    /// applied.
     pub(crate) async fn rows(&self, call: &Call) -> Result<(Vec<Row>, Option<usize>), Error> {
         self.read(call, Answer::rows).await
     }
@@ -108,7 +110,8 @@ impl Client {
         }
     }
 
-    /// Waits before the next attempt at reading, unless there is to be none.
+    /// Waits before retrying a read. Returns an error if the fault is permanent or the retries are
+    /// exhausted.
     pub(crate) async fn pause(&self, backoff: &mut Backoff, fault: Fault) -> Result<(), Error> {
         let pause = backoff.after(&fault);
         match fault {
@@ -121,7 +124,7 @@ impl Client {
         Ok(())
     }
 
-    /// One attempt.
+    /// Waits for a permit and makes one attempt.
     pub(crate) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
         self.ask_in(&self.turn().await, call).await
     }
@@ -134,8 +137,8 @@ impl Client {
         Turn { _of_instance, _own }
     }
 
-    /// Makes one attempt in a turn that was waited for. A 401 is retried once if a token may have
-    /// been revoked, or if the credentials worked before.
+    /// Makes one attempt with a permit that the caller holds. A 401 is retried once if a token may
+    /// have been revoked, or if the credentials worked before.
     pub(crate) async fn ask_in(&self, _: &Turn, call: &Call) -> Result<Answer, Fault> {
         let has_token = matches!(self.connection.login.scheme, Scheme::OAuth(_));
         let mut refused = None;
@@ -210,7 +213,8 @@ impl Client {
         outcome
     }
 
-    /// What an answer means; what it says of the instance's load is heeded.
+    /// Classifies a response, and applies its throttling signals (429 and `Retry-After`) to the
+    /// gate.
     pub(crate) fn judge(
         &self,
         response: Response<Bytes>,
@@ -233,7 +237,8 @@ impl Client {
         }
     }
 
-    /// What goes into `Authorization`, other than what was just refused. One fetches a token for all.
+    /// Returns the credential header's value, replacing a token that expired or was just `refused`.
+    /// Concurrent callers share one token request.
     async fn credential(&self, refused: Option<&str>) -> Result<String, Fault> {
         let oauth = match &self.connection.login.scheme {
             Scheme::Fixed(header) => return Ok(header.clone()),
@@ -253,7 +258,7 @@ impl Client {
         Ok(held.insert(token?).bearer.clone())
     }
 
-    /// What went into `Authorization` last.
+    /// Returns the most recently used value of the credential header.
     pub(crate) async fn last_credential(&self) -> String {
         match &self.connection.login.scheme {
             Scheme::Fixed(header) => header.clone(),
@@ -276,7 +281,8 @@ impl Client {
         token.map_err(|fault| match fault {
             Fault::Refused(refusal) => Fault::Fatal(Error::Login(refusal)),
             Fault::Parked => Fault::Parked,
-            // Whatever became of this request, the one that needs the token was not sent.
+            // Whatever happened to the token request, the request that needs the token was not
+            // sent.
             fault => Fault::NotDone(format!("cannot obtain a token: {fault}")),
         })
     }

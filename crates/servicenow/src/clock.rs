@@ -1,4 +1,4 @@
-//! Times as the instance has them, and its clock as its answers tell it.
+//! The instance's timestamp format, and an estimate of its clock from response headers.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-/// Answers whose clocks are remembered: they come from several nodes.
+/// Number of recent `Date` readings that are kept, because responses come from several nodes.
 const READINGS: usize = 8;
 
-/// A second since 1970. Its text is `yyyy-MM-dd HH:mm:ss`, in UTC.
+/// A time in whole seconds since 1970, formatted as `yyyy-MM-dd HH:mm:ss` in UTC.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Second(pub(crate) i64);
 
@@ -40,18 +40,19 @@ impl fmt::Display for Second {
     }
 }
 
-/// The instance's clock. This machine's takes no part, but for measuring time that passes.
+/// An estimate of the instance's clock. The local clock is used only to measure elapsed time.
 #[derive(Debug, Default)]
 pub(crate) struct Clock(VecDeque<(Duration, Instant)>);
 
 impl Clock {
-    /// An answer that came just now had this `Date`.
+    /// Records the `Date` header of a response that has just arrived.
     pub(crate) fn hear(&mut self, date: SystemTime) {
         self.0.truncate(READINGS - 1);
         self.0.push_front((date.duration_since(UNIX_EPOCH).unwrap_or_default(), Instant::now()));
     }
 
-    /// A second that has begun on all nodes that were heard.
+    /// Returns the current second on the slowest recently observed node, or `None` before the first
+    /// reading.
     pub(crate) fn now(&self) -> Option<Second> {
         let slowest = self.0.iter().map(|(date, heard)| *date + heard.elapsed()).min()?;
         slowest.as_secs().try_into().ok().map(Second)

@@ -1,5 +1,5 @@
-//! Translates the configuration of one of Confluent's ServiceNow connectors: the self-managed source and sink,
-//! and those of Confluent Cloud. What it does not know it leaves to a person, by name.
+//! Translates the configuration of a Confluent ServiceNow connector: the self-managed source and
+//! sink, or those of Confluent Cloud. Unknown keys are reported for manual translation.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::clock::Second;
 
 type Properties = BTreeMap<String, String>;
 
-/// Keys that only have another name.
+/// Keys that only need renaming, as pairs of old and new names.
 const RENAMED: &[(&str, &str)] = &[
     ("servicenow.url", "snow.url"),
     ("servicenow.user", "snow.auth.username"),
@@ -30,22 +30,24 @@ const RENAMED: &[(&str, &str)] = &[
     ("kafka.topic", "snow.table.t1.topic"),
 ];
 
-/// Keys of the worker, with all that stands below them.
+/// Worker keys that are copied unchanged, together with their subkeys.
 const KEPT: &str = "name tasks topics key.converter value.converter header.converter transforms predicates \
                     errors topic.creation producer.override consumer.override behavior.on.api.errors";
 
-/// Keys that have nothing to set here, with all that stands below them.
+/// Keys that have no equivalent and are dropped, together with their subkeys.
 const DROPPED: &str = "confluent kafka reporter tables.num write.timeout.ms \
                        retry.backoff.policy retry.on.status.codes";
 
-/// A translation that is being made. Its report has the keys that are dropped or left to a person.
+/// A translation in progress. Its report lists the keys that are dropped or need manual
+/// translation.
 #[derive(Default)]
 struct Translator(Translation);
 
-/// Translates a configuration. A source begins `margin` seconds before `last_poll` (UTC), where that is given.
+/// Translates a configuration. If `last_poll` (UTC) is given, a source starts `margin` seconds
+/// before it.
 ///
 /// # Errors
-/// When it is of another connector, or `last_poll` is no time.
+/// Fails if the configuration belongs to another connector, or if `last_poll` is not a valid time.
 pub fn translate(
     old: &Properties,
     last_poll: Option<&str>,
@@ -84,13 +86,14 @@ impl Translator {
         self.0.set(key, value);
     }
 
-    /// What Confluent's sink does without being told.
+    /// Sets the keys that reproduce the implicit behaviour of Confluent's sink.
     fn begin_sink(&mut self, old: &mut Properties) {
         self.set("connector.class", "servicenow-sink");
         self.set("snow.sink.table", old.remove("servicenow.table").unwrap_or_default());
         self.set("snow.sink.update.method", "PUT");
         self.set("snow.sink.sys.id.key.field", "sysId");
-        // It takes the id from the key alone: a value with a sys_id of its own is still created.
+        // Confluent's sink takes the ID from the key only, so a value that has a `sys_id` still
+        // creates a row.
         self.set("snow.sink.sys.id.value.field", "");
         self.set("snow.sink.unknown.field.behavior", "passthrough");
         let name = old.get("name").cloned().unwrap_or_default();
@@ -184,7 +187,7 @@ fn is_below(heads: &str, key: &str) -> bool {
     rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// A day, or a time of UTC in the instance's form or that of ISO 8601.
+/// Parses a date, or a UTC time in the instance's format or in ISO 8601.
 fn time(text: &str) -> Option<Second> {
     let text = text.trim().trim_end_matches('Z').replace('T', " ");
     Second::parse(&text).or_else(|| Second::parse(&format!("{text} 00:00:00")))

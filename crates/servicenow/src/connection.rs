@@ -1,4 +1,4 @@
-//! The keys that source and sink share, read and checked.
+//! The validated connection settings that the source and the sink share.
 
 use std::time::Duration;
 

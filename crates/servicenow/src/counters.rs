@@ -1,4 +1,4 @@
-//! What source and sink show through the `metrics` facade.
+//! Metrics of the source and the sink, reported through the `metrics` facade.
 
 use highwater_connector::Config;
 use metrics::{Label, counter, describe_counter, describe_gauge, gauge};
@@ -26,7 +26,7 @@ pub(crate) const NARROWINGS: &str = "highwater_servicenow_narrowings_total";
 pub(crate) const UNAPPLIED: &str = "highwater_servicenow_unapplied_writes_total";
 pub(crate) const SCHEMA_VERSION: &str = "highwater_servicenow_schema_version";
 
-/// Tells the recorder what the numbers mean.
+/// Registers the descriptions of the ServiceNow metrics.
 pub fn describe_metrics() {
     describe_counter!(
         REQUESTS,
@@ -97,7 +97,7 @@ pub fn describe_metrics() {
     );
 }
 
-/// The labels that numbers are shown under.
+/// A set of labels under which metrics are recorded.
 #[derive(Clone, Debug)]
 pub(crate) struct Counters(Vec<Label>);
 
@@ -118,7 +118,8 @@ impl Counters {
         gauge!(name, self.0.clone()).set(value as f64);
     }
 
-    /// A table is read here no more: the server leaves NaN out of what it shows.
+    /// Sets a table's gauges to NaN when this server stops reading the table. The server omits NaN
+    /// series.
     pub(crate) fn gone(&self) {
         let of_rows = [DEDUP_KEYS, DEDUP_EXCESS, HIDDEN_COLUMNS, HIDDEN_ROWS, SCHEMA_VERSION];
         for name in [LAG, BACKFILL, PAGE_LIMIT].into_iter().chain(of_rows) {

@@ -1,5 +1,5 @@
-//! Compares what topics hold with what a table holds now: after a cut-over from another connector, or at any
-//! time, for the rows that no poller can see, whose timestamps lie in the past.
+//! Compares the records in topics with a table's current rows. Use it after a cut-over from another
+//! connector, or at any time to find backdated rows, which no poller can see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use crate::row::stored;
 use crate::source::reader::Reader;
 use crate::source::table::{MOD_COUNT, Table};
 
-/// Timestamp, and `sys_mod_count` where there is one.
+/// A row version: its timestamp, and its `sys_mod_count` if it has one.
 type Version = (Second, Option<u64>);
 
-/// A comparison: it is given the records, and then reads the table. It holds the ids of both.
+/// A comparison that first receives the records and then reads the table. It keeps the IDs of both
+/// in memory.
 pub struct Check {
     config: Config,
     table: Table,
@@ -27,31 +28,33 @@ pub struct Check {
     duplicates: u64,
 }
 
-/// What a comparison found. Rows are named by their ids.
+/// The result of a comparison. Rows are identified by their IDs.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
-    /// Rows that were changed after this time (UTC) are not compared: they may be on their way.
+    /// End of the compared range, in UTC. Rows changed later are excluded, because they may still
+    /// be in transit.
     pub until: String,
-    /// Rows of the table that were compared.
+    /// Number of table rows that were compared.
     pub rows: usize,
-    /// Of those, the ones that no record has.
+    /// Compared rows that have no record.
     pub missing: BTreeSet<String>,
-    /// The ones whose newest record is older than they are.
+    /// Compared rows whose newest record is older than the row.
     pub stale: BTreeSet<String>,
-    /// Rows that only records have: deleted or hidden since, or outside of the query.
+    /// Rows that exist only as records: deleted or hidden since, or outside the query.
     pub extra: BTreeSet<String>,
-    /// Records that repeat another.
+    /// Number of records that duplicate another record.
     pub duplicates: u64,
-    /// SHA-256 of the sorted ids that were compared, a line each.
+    /// SHA-256 of the sorted IDs that were compared, one per line.
     pub sha256: String,
 }
 
 impl Check {
-    /// Of one table of a source's configuration; the alias may be left out where it has no other. Rows are
-    /// compared from `since` (UTC) on, whatever the source's own start.
+    /// Creates a comparison for one table of a source's configuration. `alias` is optional if the
+    /// source has only one table. Rows are compared from `since` (UTC), regardless of the source's
+    /// start time.
     ///
     /// # Errors
-    /// When the configuration is wrong, or has no such table.
+    /// Fails if the configuration is invalid or has no such table.
     pub fn new(config: Config, alias: Option<&str>, since: &str) -> Result<Self, ConnectorError> {
         let mut tables = Table::all(&config).map_err(invalid)?;
         tables.retain(|table| alias.is_none_or(|alias| table.alias == alias));
@@ -64,10 +67,11 @@ impl Check {
         Ok(Self { config, table: table.cursors_only(), delivered: BTreeMap::new(), duplicates: 0 })
     }
 
-    /// Takes the value of a record as JSON: a row, also inside of Connect's `payload` or an envelope.
+    /// Adds a record value in JSON. The row may be wrapped in Connect's `payload` or in an
+    /// envelope.
     ///
     /// # Errors
-    /// When it is no row of the table.
+    /// Fails if the value is not a row of the table.
     pub fn take(&mut self, json: &str) -> Result<(), String> {
         let value: Value = serde_json::from_str(json).map_err(|_| "is not valid JSON")?;
         let Table { id_column, time_column, .. } = &self.table;
@@ -90,11 +94,11 @@ impl Check {
         Ok(())
     }
 
-    /// Reads the table as the source does, and compares all but its last `grace` seconds. `progress` is told how
-    /// many rows are read.
+    /// Reads the table as the source does, and compares all but its last `grace` seconds.
+    /// `progress` receives the number of rows read.
     ///
     /// # Errors
-    /// What would stop the source.
+    /// Fails with any error that would stop the source.
     pub async fn compare(
         self,
         instances: &Instances,
@@ -135,7 +139,7 @@ impl Report {
         let (mut hash, rows) = (Sha256::new(), held.len());
         for (id, (second, count)) in held {
             hash.update(format!("{id}\n"));
-            // The count comes first: whoever writes a row may set its timestamp back.
+            // Compare the count first, because a writer can backdate a row's timestamp.
             let covers = |it: &Version| (it.1.or(count), it.0) >= (count.or(it.1), second);
             match delivered.get(&id) {
                 None => self.missing.insert(id),
@@ -150,7 +154,8 @@ impl Report {
     }
 }
 
-/// Confluent's connector writes a timestamp as milliseconds.
+/// Returns a row's version. The timestamp may be in milliseconds, as Confluent's connector writes
+/// it.
 fn version(row: &Value, time_column: &str) -> Option<Version> {
     let (time, count) = (plain(&row[time_column]), plain(&row[MOD_COUNT]));
     let second = time
@@ -160,7 +165,8 @@ fn version(row: &Value, time_column: &str) -> Option<Version> {
     Some((second, count.as_u64().or_else(|| count.as_str()?.parse().ok())))
 }
 
-/// Avro's JSON puts the name of its type around an optional value.
+/// Returns a cell's value, without the type wrapper that Avro's JSON encoding puts around an
+/// optional value.
 fn plain(cell: &Value) -> &Value {
     ["string", "long", "int"].into_iter().find_map(|kind| cell.get(kind)).unwrap_or(stored(cell))
 }

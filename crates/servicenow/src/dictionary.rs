@@ -1,4 +1,4 @@
-//! The columns of a table, those that it inherits among them, by `sys_db_object` and `sys_dictionary`.
+//! Reads a table's columns, including inherited ones, from `sys_db_object` and `sys_dictionary`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::query::is_name;
 
-/// Tables above one, at most.
+/// Maximum number of ancestor tables that are followed.
 const DEEPEST: usize = 32;
 const PAGE: usize = 1_000;
 const MOST_COLUMNS: usize = 20_000;

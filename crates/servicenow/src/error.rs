@@ -1,4 +1,4 @@
-//! What stops a task, for a while or until a person has acted.
+//! Errors that stop a task, either temporarily or until an operator intervenes.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Problem, Retry};
 
@@ -58,7 +58,7 @@ impl From<Problem> for Error {
 }
 
 impl Error {
-    /// Its code, and who has to act: none where that is the instance.
+    /// Returns the error's code and kind. The kind is `None` if the cause is in the instance.
     fn code(&self) -> (&'static str, Option<ErrorKind>) {
         use ErrorKind::{Configuration, Data, Position};
         match self {
@@ -134,7 +134,8 @@ impl Error {
         }
     }
 
-    /// As the error of a source or sink (`side`), about a table or record.
+    /// Converts the error into a connector error of a source or sink (`side`). `subject` names the
+    /// table or record.
     pub(crate) fn about(&self, side: ErrorKind, subject: &str) -> ConnectorError {
         let (code, kind) = self.code();
         let what = format!("{subject}: {self}");
@@ -160,7 +161,7 @@ pub(crate) fn change_offsets(verb: &str, arguments: &str) -> String {
     )
 }
 
-/// The error of a configuration that does not hold together.
+/// Converts a configuration problem into a connector error.
 pub(crate) fn invalid(problem: Problem) -> ConnectorError {
     Error::from(problem).about(ErrorKind::Configuration, "configuration")
 }

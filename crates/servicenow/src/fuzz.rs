@@ -1,4 +1,4 @@
-//! Fuzz entries (rule T5): one plain function a parser, run by `testing/fuzz`.
+//! Fuzz entry points (rule T5): one function per parser, run by `testing/fuzz`.
 
 use bytes::Bytes;
 use highwater_connector::Position as _;
@@ -12,7 +12,7 @@ use crate::sink::batch;
 use crate::source::offset::Offset;
 use crate::source::typed;
 
-/// Names and functions.
+/// The fuzz targets, by name.
 pub const ENTRIES: &[FuzzEntry] = &[
     ("servicenow-answer", answer),
     ("servicenow-query", query),

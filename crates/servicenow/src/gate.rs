@@ -1,4 +1,4 @@
-//! How many requests an instance is given at once, and when none at all.
+//! Limits the concurrent requests to an instance, and pauses all requests for `Retry-After`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Successes after which a permit that was taken away is given back.
+/// Number of successful requests after which a throttled limit grows by one.
 const RECOVERY: u32 = 50;
 
-/// One for each instance, shared by all tasks of the server, and outliving them.
+/// The request limiter of one instance. All tasks of the server share it, and it outlives them.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     state: Mutex<State>,
-    /// Held by whoever is next, so that all get their turn.
+    /// Lock held by the next waiter, which makes admission first come, first served.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
 }
@@ -22,7 +22,8 @@ pub(crate) struct Gate {
 #[derive(Debug, Default)]
 struct State {
     in_flight: usize,
-    /// Permits since the instance said that it has too much.
+    /// The reduced concurrency limit after a 429 response. `None` if the instance has never
+    /// throttled.
     throttled: Option<usize>,
     successes: u32,
     parked_until: Option<Instant>,
@@ -39,7 +40,7 @@ impl Drop for Permit {
 }
 
 impl Gate {
-    /// Waits until fewer than `permits` are in flight.
+    /// Waits until fewer than `permits` requests are in flight, or fewer than the throttled limit.
     pub(crate) async fn enter(self: &Arc<Self>, permits: usize) -> Permit {
         let _next = self.queue.lock().await;
         while !self.try_enter(permits) {
@@ -55,7 +56,7 @@ impl Gate {
         has_room
     }
 
-    /// Halves the permits.
+    /// Halves the concurrency limit, to a minimum of one.
     pub(crate) fn throttle(&self, permits: usize) {
         let mut state = self.state.lock();
         let now = permits.min(state.throttled.unwrap_or(permits));
@@ -75,7 +76,7 @@ impl Gate {
         state.parked_until = state.parked_until.max(Some(Instant::now() + time));
     }
 
-    /// How long nothing may be sent.
+    /// Returns the remaining `Retry-After` time, or `None` if requests may be sent.
     pub(crate) fn parked_for(&self) -> Option<Duration> {
         let left = self.state.lock().parked_until?.saturating_duration_since(Instant::now());
         (!left.is_zero()).then_some(left)

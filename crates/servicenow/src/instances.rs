@@ -1,4 +1,4 @@
-//! The instances that a server speaks to.
+//! Server-wide state for the ServiceNow instances that connectors use.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,17 +16,19 @@ use crate::transport::{Http, Transport};
 
 type Shared<K, V> = Arc<Mutex<HashMap<K, V>>>;
 
-/// What sources and sinks share, so that together they keep an instance's limits. A clone is the same.
+/// State that all sources and sinks share, so that together they respect each instance's limits.
+/// Clones share the state.
 #[derive(Clone)]
 pub struct Instances {
     way: Way,
-    /// By host and port.
+    /// Request limiters, by host and port.
     gates: Shared<String, Arc<Gate>>,
-    /// By the digest of their credentials.
+    /// Login states, by the digest of their credentials.
     accounts: Shared<[u8; 32], Arc<Account>>,
     /// The warnings of running source tasks, by connector and alias, for `highwater doctor`.
     pub(crate) warnings: Shared<(String, String), Vec<Finding>>,
-    /// By sink and partition, until when a write that its task gave up may be at work.
+    /// The time until which an abandoned write may still be running on the instance, by sink and
+    /// partition.
     pub(crate) unsettled: Shared<(String, TopicPartition), Instant>,
 }
 
@@ -37,12 +39,14 @@ enum Way {
 }
 
 impl Instances {
-    /// Reached over HTTP, with certificates from below these paths.
+    /// Creates the state for instances reached over HTTP. Certificate files must be inside the
+    /// `allowed` folders.
     pub fn new(allowed: AllowedPaths) -> Self {
         Self::by(Way::Http(allowed))
     }
 
-    /// Reached in another way, as a simulated one is. Pauses have no jitter then, so that a run can be repeated.
+    /// Creates the state for instances reached through a custom transport, such as a simulator.
+    /// Backoff has no random jitter, so that runs are reproducible.
     pub fn over(transport: Arc<dyn Transport>) -> Self {
         Self::by(Way::Given(transport))
     }
@@ -52,7 +56,7 @@ impl Instances {
         Self { way, gates, accounts, warnings, unsettled }
     }
 
-    /// A client that has at most `at_once` requests in flight.
+    /// Returns a client that has at most `at_once` requests in flight.
     pub(crate) fn client(&self, config: &Config, at_once: usize) -> Result<Arc<Client>, Problem> {
         let mut connection = Connection::read(config)?;
         let transport = match &self.way {

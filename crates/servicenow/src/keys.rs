@@ -1,4 +1,4 @@
-//! The keys that source and sink share, and ways to read any.
+//! The configuration keys that the source and the sink share, and helpers for reading keys.
 
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{self, Boolean, Choice, Password, String as Text};
@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::query::is_name;
 
-/// A day, in milliseconds.
+/// One day, in milliseconds.
 pub(crate) const DAY: i64 = 86_400_000;
 
 /// Declares `KEYS` as [`highwater_connector::keys`] does, and a constant for each name that is
@@ -119,20 +119,20 @@ pub(crate) fn count(config: &Config, key: &str) -> usize {
     config.int(key).try_into().unwrap_or_default()
 }
 
-/// The value of a key that the value of key `by` makes necessary.
+/// Returns the value of a key that is required because of the value of the key `by`.
 pub(crate) fn needed<'a>(config: &'a Config, key: &str, by: &str) -> Result<&'a str, Problem> {
     let missing = || Problem::new(key, format!("is required with {by}={}", config.text(by)));
     config.given(key).ok_or_else(missing)
 }
 
-/// The value of a key that names a table or column.
+/// Returns the validated value of a key that names a table or column.
 pub(crate) fn name(config: &Config, key: &str) -> Result<String, Problem> {
     let name = config.given(key).ok_or_else(|| Problem::new(key, "is required"))?.trim();
     ensure(is_name(name), key, "must contain only a-z, 0-9 and _")?;
     Ok(name.to_owned())
 }
 
-/// The variant that the value of a key names, in small letters.
+/// Parses a key's value, lowercased, as an enum variant.
 pub(crate) fn choice<T: DeserializeOwned>(config: &Config, key: &str) -> Result<T, Problem> {
     let name = config.text(key).to_lowercase();
     serde_json::from_value(name.into()).map_err(|error| Problem::new(key, error.to_string()))

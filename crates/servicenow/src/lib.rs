@@ -1,9 +1,10 @@
-//! ServiceNow over its Table API: a source that polls tables, and a sink that writes rows.
+//! ServiceNow connectors on the Table API: a source that polls tables, and a sink that writes rows.
 //!
-//! The API has no log, no snapshot and no idempotency key, and it fails in silence: access rules take rows out of
-//! a page after the limit, a term that is not understood is dropped, a cancelled query answers 200. So the source
-//! passes a range of rows only when an answer *proves* it complete (`source/sweep.rs`), and the sink tells a write
-//! that was not done from one whose outcome is *unknown* (`answer.rs`, `sink/writer.rs`).
+//! The API has no change log, no consistent snapshot and no idempotency key. It also fails
+//! silently: access rules remove rows from a page after the limit is applied, an unrecognized query
+//! term is dropped, and a cancelled query returns 200. The source therefore advances past a range
+//! of rows only when a response *proves* it complete (`source/sweep.rs`). The sink distinguishes a
+//! write that was not applied from one whose outcome is *unknown* (`answer.rs`, `sink/writer.rs`).
 
 mod account;
 mod answer;

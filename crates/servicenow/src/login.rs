@@ -13,10 +13,10 @@ use crate::call::pair;
 use crate::jwt::Signer;
 use crate::keys::{self, ensure};
 
-/// A token is given up so long before its end.
+/// Margin before its expiry at which a token is replaced.
 const EARLY: Duration = Duration::from_secs(30);
 
-/// Seconds that a token lives where nothing is said, and that are believed at most.
+/// Token lifetime in seconds, if the response gives none. `LONGEST_LIFETIME` caps a given one.
 const LIFETIME: u64 = 1_800;
 const LONGEST_LIFETIME: u64 = 86_400;
 
@@ -35,13 +35,13 @@ pub(crate) enum Scheme {
     /// The header has this value in every request: a password or an API key.
     Fixed(String),
     OAuth(OAuth),
-    /// The certificate of TLS says it all.
+    /// Authentication by the TLS client certificate only.
     Certificate,
 }
 
 pub(crate) struct OAuth {
     pub(crate) token_url: String,
-    /// Parts of a form.
+    /// The encoded form fields that identify the OAuth client.
     client: String,
     grant: String,
     signer: Option<Box<Signer>>,
@@ -76,7 +76,7 @@ impl Login {
         Ok(Self { scheme, header, digest: Sha256::digest(own.join("\0")).into(), secrets })
     }
 
-    /// Somebody's words without the secrets of the configuration, and without `credential`.
+    /// Masks the configured secrets and `credential` in a message from the instance.
     pub(crate) fn redact(&self, text: String, credential: &str) -> String {
         let secrets = self.secrets.iter().map(String::as_str).chain(credential.rsplit(' ').next());
         secrets
@@ -120,7 +120,7 @@ impl OAuth {
 }
 
 pub(crate) struct Token {
-    /// The value of the header.
+    /// The value of the `Authorization` header.
     pub(crate) bearer: String,
     pub(crate) refresh: Option<String>,
     pub(crate) until: Instant,
@@ -135,7 +135,8 @@ impl Token {
         Some(Self {
             bearer: format!("Bearer {}", body["access_token"].as_str()?),
             refresh: body["refresh_token"].as_str().map(str::to_owned),
-            // Until its end the instance gives the same one again, so asking for each request is in vain.
+            // Use at least half the lifetime. The instance returns the same token until it expires,
+            // so fetching one per request would be pointless.
             until: Instant::now() + life.saturating_sub(EARLY).max(life / 2),
         })
     }

@@ -15,22 +15,23 @@ const SEARCHES: [&str; 5] =
 /// Names that a filter can test although they are not columns, so they cannot be probed as such.
 const PSEUDO_COLUMNS: [&str; 3] = ["variables", "questions", "sys_tags"];
 
-/// Stands for a doubled caret, which belongs to a value, while terms are told apart.
+/// Placeholder for a doubled caret, which is part of a value, while a query is split into terms.
 const CARET: &str = "\0";
 
-/// A value as it stands in a term.
+/// Escapes a value for use in a query term.
 pub(crate) fn escaped(value: &str) -> String {
     value.replace('^', "^^")
 }
 
-/// Whether the instance takes a value for what it says: not for a script, for nothing, or for less of it.
+/// Returns true if the instance reads the value literally: not as a script or a null, and without
+/// trimming it.
 pub(crate) fn is_literal(value: &str) -> bool {
     let lower = value.to_lowercase();
     let is_special = lower.contains("javascript:") || ["", "null", "nil"].contains(&&*lower);
     !is_special && value.trim() == value && !value.contains(char::is_control)
 }
 
-/// Whether a table or column can be called so.
+/// Returns true for a valid table or column name.
 pub(crate) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '_'))
 }
@@ -60,8 +61,9 @@ impl Term {
         Ok(Self { column: column.to_owned(), test: test.to_owned() })
     }
 
-    /// Terms of its kind that no row fulfils, unless the instance drops them. Comparing and searching need
-    /// another right than testing for equality.
+    /// Returns terms with the same kind of operator that no row can satisfy. If rows come back, the
+    /// instance has dropped the terms. The kind matters because range and search operators need a
+    /// different permission than equality.
     pub(crate) fn contradiction(&self) -> String {
         let Self { column, test } = self;
         let searches =
@@ -91,11 +93,11 @@ struct Branch {
     joins: String,
 }
 
-/// The query that a table is configured with.
+/// The parsed query from a table's configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct BaseQuery {
     branches: Vec<Branch>,
-    /// Those on the table's own columns, and on what it refers to.
+    /// The conditions on the table's own columns and on the columns that it references.
     pub(crate) terms: Vec<Term>,
 }
 
@@ -153,7 +155,7 @@ impl BaseQuery {
         Ok(())
     }
 
-    /// With these terms in each of its alternatives.
+    /// Returns the query with `terms` added to each alternative.
     pub(crate) fn and(&self, terms: &str) -> String {
         let narrowed = |Branch { own, joins }: &Branch| format!("{own}{terms}{joins}");
         self.branches.iter().map(narrowed).collect::<Vec<_>>().join("^NQ")

@@ -1,4 +1,5 @@
-//! A row as the instance sends it: each cell a text, or an object of `value`, `display_value` and `link`.
+//! A row as the instance sends it. Each cell is a string, or an object with `value`,
+//! `display_value` and `link`.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -14,13 +15,13 @@ impl Row {
             .unwrap_or_default()
     }
 
-    /// The stored value of a column; none where it is not shown.
+    /// Returns the stored value of a column, or `None` if the response does not include it.
     pub(crate) fn text(&self, column: &str) -> Option<&str> {
         stored(self.0.get(column)?).as_str()
     }
 }
 
-/// What the database holds in a cell.
+/// Returns a cell's stored value, as opposed to its display value.
 pub(crate) fn stored(cell: &Value) -> &Value {
     cell.get("value").unwrap_or(cell)
 }

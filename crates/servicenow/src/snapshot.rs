@@ -15,7 +15,7 @@ use crate::source::ServiceNowSource;
 use crate::source::offset::{self, Offset, Snapshot, SnapshotState};
 use crate::source::table::{PREFIX, Range, Table};
 
-/// Bytes of a condition, which must leave an offset under 4 kB (rule P9).
+/// Maximum length of a condition in bytes, which keeps an offset under 4 kB (rule P9).
 const LONGEST_CONDITION: usize = 2_000;
 
 /// The keys of an alias that identify its offset, and the required `topic`.

@@ -1,4 +1,4 @@
-//! The way to an instance: HTTP, with TLS, a proxy and gzip.
+//! The HTTP transport to an instance, with TLS, proxy and gzip support.
 
 use std::time::Duration;
 
@@ -10,31 +10,34 @@ use http::{Request, Response};
 
 use crate::{keys, tls};
 
-/// A connection that the other side closes just as it is used leaves an unknown outcome, so none is kept for long.
+/// Idle timeout of pooled connections. It is short because a connection that the peer closes just
+/// as it is reused leaves an unknown outcome.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Why a request has no answer.
+/// The reason why a request received no response.
 #[derive(Clone, Debug)]
 pub enum Unanswered {
-    /// Nothing of it was sent, for this reason.
+    /// The request was not sent, for this reason.
     Unsent(String),
-    /// It may have arrived.
+    /// The connection failed, and the request may have arrived.
     Cut(String),
-    /// The answer is above its bound.
+    /// The response exceeds the size limit.
     TooLarge,
 }
 
-/// Carries a request to an instance, once.
+/// A transport that sends a request to an instance once, without retries.
 #[async_trait]
 pub trait Transport: Send + Sync {
-    /// The answer, whatever its status, with its whole body. The caller bounds the time.
+    /// Returns the response with its complete body, whatever its status. The caller applies the
+    /// timeout.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if no complete response is received.
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Unanswered>;
 }
 
-/// It keeps no cookies: requests of one session queue up, and are answered 202 (KB3047080).
+/// The HTTP transport. It keeps no cookies, because requests of one session queue up and receive
+/// 202 (KB3047080).
 pub(crate) struct Http {
     client: reqwest::Client,
     max_bytes: usize,

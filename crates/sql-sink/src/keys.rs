@@ -16,7 +16,8 @@ const DEBEZIUM_DEFAULTS: [(&str, &str); 8] = [
     ("collection.name.format", "${topic}"),
 ];
 
-/// Debezium's keys that have no meaning here: a task has one connection, and always retries.
+/// Debezium's keys that are accepted but have no effect here, because a task has one connection and
+/// always retries.
 const WITHOUT_EFFECT: [&str; 15] = [
     "cloud.events.schema.name.pattern",
     "collection.table.format",

@@ -38,7 +38,7 @@ pub(crate) enum KeyMode {
     None,
 }
 
-/// `schema.evolution`. Each level includes the one before it.
+/// The value of `schema.evolution`. Each level includes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Evolution {
     None,
@@ -46,7 +46,7 @@ pub(crate) enum Evolution {
     Widen,
 }
 
-/// The keys of `keys.rs`, which documents them.
+/// The validated configuration. `keys.rs` documents the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) connector: String,
@@ -177,7 +177,8 @@ impl Settings {
     }
 }
 
-/// The server's environment is not consulted, so that a connector cannot borrow its credentials.
+/// Builds the target's address from the configuration alone. The server's environment is ignored,
+/// so that a connector cannot use the server's credentials.
 fn address(config: &Config) -> Result<(Address, Option<String>), String> {
     let mut url = DatabaseUrl::parse(config.text("connection.url"))?;
     url.parameters.retain(|(name, _)| !DRIVER_PARAMETERS.contains(&&*name.to_ascii_lowercase()));

@@ -44,7 +44,8 @@ fn narrowed(properties: &Properties, databases: &[&str]) -> Properties {
     properties
 }
 
-/// The worker waits 12 s for an answer, and its own error cannot name the address.
+/// Parses the settings with a 10 s connect timeout for operator requests. The worker gives up after
+/// 12 s, and its own error cannot name the address.
 fn for_operator(config: &Config) -> Result<Settings> {
     let mut settings = Settings::new(config)?;
     settings.login.connect_timeout = Duration::from_secs(10);
@@ -177,7 +178,8 @@ impl SourceConnector for SqlServerConnector {
         request::order(&for_operator(config)?, order).await
     }
 
-    /// The readers of one task share no transaction, so each database needs its own task.
+    /// Supports exactly-once only for a single database, because the readers of one task share no
+    /// transaction.
     fn exactly_once(&self, config: &Config) -> ExactlyOnce {
         match settings::databases(config).len() {
             ..=1 => ExactlyOnce::Supported,

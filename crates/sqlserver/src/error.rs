@@ -2,7 +2,7 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
-/// Stable codes. `highwater explain CODE` describes each.
+/// The connector's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
     pub const CONFIG: &str = "SQLSERVER_CONFIG";

@@ -16,7 +16,7 @@ use crate::error::{Result, transient};
 use crate::position::Offset;
 use crate::settings::Settings;
 
-/// The limit on one poll; the contract is 200 ms.
+/// Maximum duration of one poll. The connector contract allows 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
 struct Running {
@@ -80,7 +80,8 @@ impl SourceTask for SqlServerTask {
         }
     }
 
-    /// Cleanup keeps changes for a fixed time, so only the state topic has something to release.
+    /// Records the stored offset's position in the state topic. The source needs no confirmation,
+    /// because CDC cleanup retains changes for a fixed time.
     async fn committed(&mut self, position: &dyn Position) -> Result<()> {
         if let Ok(Some(Offset { state: Some(mark), .. })) = Offset::read(&position.offset()) {
             self.stored.store(mark.sequence, Ordering::Relaxed);

@@ -43,7 +43,7 @@ pub struct Listed {
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) engine: Engine,
-    /// The table in a FROM clause.
+    /// The table reference for a `FROM` clause.
     pub(crate) from: String,
     pub(crate) columns: Vec<Column>,
     /// The columns of each unique index, beginning with the primary key.

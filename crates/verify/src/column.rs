@@ -2,7 +2,7 @@
 
 use crate::Engine;
 
-/// The types that need different SQL.
+/// A class of column types that need the same SQL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Boolean,
@@ -102,7 +102,7 @@ pub(crate) struct Column {
 }
 
 impl Column {
-    /// Returns the column in a statement, whose table has the alias `t`.
+    /// Returns the SQL reference to the column, in a statement whose table has the alias `t`.
     pub(crate) fn sql(&self) -> String {
         format!("t.{}", self.engine.quoted(&self.name))
     }

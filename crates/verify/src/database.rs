@@ -10,14 +10,16 @@ use highwater_database::postgres::LoginError;
 use highwater_database::{Address, mysql, postgres};
 use tokio_postgres::SimpleQueryMessage;
 
-/// A statement that waits for a table lock also blocks those that queue after it.
+/// Timeout for table locks. It is short because a waiting statement also blocks those queued after
+/// it.
 const LOCK_TIMEOUT_SECONDS: u64 = 5;
 
 /// The time that a server gets to report its own statement timeout.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// These settings last for one statement, so they never reach other clients of a connection pooler.
-/// Without `row_security`, a policy causes an error instead of hiding rows.
+/// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
+/// never reach other clients of a connection pooler. With `row_security` off, a policy causes an
+/// error instead of hiding rows.
 const POSTGRES_SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY; \
     SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0; \
     SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
@@ -69,14 +71,14 @@ pub enum Cause {
     Statement,
 }
 
-/// A login or a statement failed.
+/// The error for a failed login or statement.
 #[derive(Clone, Debug)]
 pub struct Error {
     /// The reason.
     pub cause: Cause,
     /// The error code, which the source connector of this engine also uses.
     pub code: &'static str,
-    /// The message, which begins with the database's role.
+    /// The message, which begins with the database's role, such as `source`.
     pub what: String,
 }
 
@@ -136,7 +138,7 @@ pub struct Database {
     pub engine: Engine,
     /// The database of the URL.
     pub name: String,
-    /// A text that is equal for two sessions only if they are on the same server.
+    /// The server's identity, which is equal for two sessions only if they are on the same server.
     pub server: String,
 }
 

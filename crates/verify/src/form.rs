@@ -67,7 +67,8 @@ impl Form {
         format!("COALESCE({token}, 'n')")
     }
 
-    /// Returns SQL for the field from which [`Self::digest`] identifies the value.
+    /// Returns SQL for the column's detail: the text from which [`Self::digest`] identifies the
+    /// value.
     pub(crate) fn detail(self, column: &Column) -> String {
         if self.is_exact() { self.token(column) } else { self.text(column) }
     }

@@ -17,7 +17,7 @@ impl TableName {
         [column, &format!("{}.{column}", self.table), &format!("{self}.{column}")].contains(&name)
     }
 
-    /// Returns the name for a statement.
+    /// Returns the quoted name, for use in an SQL statement.
     pub fn quoted(&self, engine: Engine) -> String {
         format!("{}.{}", engine.quoted(&self.schema), engine.quoted(&self.table))
     }
@@ -35,7 +35,7 @@ pub struct TargetNames {
     /// The engines of the source and the target.
     pub(crate) engines: [Engine; 2],
     pub(crate) source_database: String,
-    /// The schema of a name that has none.
+    /// The schema used for unqualified table names.
     pub(crate) default_schema: String,
     /// The sink's `table.name.format`.
     pub(crate) format: Option<String>,

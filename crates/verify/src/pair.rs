@@ -8,20 +8,22 @@ use crate::form::{Form, sha256};
 /// The column with which the sink's `soft_delete` mode marks deleted rows.
 const DELETED: &str = "__deleted";
 
-/// A table without a key has a checksum for each of this many groups of rows.
+/// Number of buckets into which the rows of a table without a key are grouped. Each has a checksum.
 pub(crate) const BUCKETS: u32 = 4096;
 
-/// A row without a key is named by the beginning of its first columns.
+/// Number of leading columns whose values identify a row without a key in reports.
 const LABEL_COLUMNS: usize = 8;
 const LABEL_CHARACTERS: usize = 40;
 
-/// The texts of a row's key columns. Without a key, it is the hash of the row's exact columns.
+/// The texts of a row's key columns. For a table without a key, this is the hash of the row's
+/// exactly comparable columns.
 pub(crate) type Key = Vec<String>;
 
 /// The rows that a statement reads.
 #[derive(Clone, Copy)]
 pub(crate) enum Selection<'a> {
-    /// The keys after the first bound and up to the second, in the order of the side that is asked.
+    /// The keys after the first bound and up to the second, in the key order of the queried
+    /// database.
     Range(Option<&'a Key>, Option<&'a Key>),
     Keys(&'a [Key]),
     Buckets(&'a [String]),
@@ -82,7 +84,7 @@ impl Pair {
     }
 }
 
-/// The compared columns of one table.
+/// The compared columns of a table on one side: the source or the target.
 pub(crate) struct Side {
     engine: Engine,
     from: String,
@@ -177,7 +179,8 @@ impl Side {
         })
     }
 
-    /// Selects these keys, and those that the side's collation considers equal to them.
+    /// Returns an SQL condition that selects these keys, and those that the side's collation
+    /// considers equal to them.
     fn any_of(&self, keys: &[Key]) -> String {
         let equals = |((column, form), text): (&(Column, Form), &String)| match form {
             // A varchar column may have kept the padding of the other side's char(n).
@@ -205,7 +208,8 @@ impl Side {
         }
     }
 
-    /// Returns a query for a row with NULL in its key, if the columns allow one. No range contains it.
+    /// Returns a query for a row with NULL in its key, or `None` if no key column is nullable. No
+    /// key range contains such a row.
     pub(crate) fn null_key(&self) -> Option<String> {
         let nullable = self.key_columns().filter(|(column, _)| column.is_nullable);
         let any = joined(nullable.map(|(column, _)| format!("{} IS NULL", column.sql())), " OR ");
@@ -246,7 +250,8 @@ impl Side {
         format!("{} LIMIT {limit}", self.select(&fields, self.conditions(selection)))
     }
 
-    /// Returns a query for each row's key and a detail of each column. Without a key, a label follows.
+    /// Returns a query for each row's key and per-column comparison values. For a table without a
+    /// key, it also selects the columns that identify the row in the report.
     pub(crate) fn details(&self, keys: &[Key]) -> String {
         let details = self.columns.iter().map(|(column, form)| form.detail(column));
         let labels = self.label_columns().into_iter().filter(|_| self.key.is_empty());

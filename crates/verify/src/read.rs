@@ -8,11 +8,11 @@ use crate::pair::{Key, Pair, Selection, Side};
 use crate::suspect::Row;
 use crate::{Database, Error};
 
-/// The keys of one lookup, with and without an index.
+/// Maximum number of keys in one indexed lookup. `SCAN_KEYS` is the limit without an index.
 const LOOKUP_KEYS: usize = 500;
 const SCAN_KEYS: usize = 20_000;
 
-/// The row limit of a statement whose selection is bounded already.
+/// The row limit for a statement whose selection is already bounded.
 pub(crate) const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
 
 /// The keys that one side returned, each with the sum of its rows' hashes.

@@ -25,10 +25,10 @@ impl Verdict {
     }
 }
 
-/// A key that is not known to be equal.
+/// A row, identified by its key, that was not found equal in the source and the target.
 #[derive(Clone, Debug)]
 pub struct Difference {
-    /// The way in which it differs.
+    /// The kind of difference.
     pub verdict: Verdict,
     /// The names and values of the key's columns, or of the first columns if the table has no key.
     pub key: Vec<(String, Option<String>)>,

@@ -13,7 +13,8 @@ const MAX_VERSIONS: usize = 1024;
 /// The state of one key on one side. The default is that of an absent row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Row {
-    /// The number of rows with this key, followed by the sum of their digests for each column.
+    /// The values to compare: the number of rows with this key, then the sum of those rows' digests
+    /// for each column.
     aspects: Vec<u64>,
     /// The values that name a row without a key.
     pub(crate) label: Fields,
@@ -33,7 +34,7 @@ impl Row {
     }
 }
 
-/// The result of one more look at a key.
+/// The result of reading a key again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Observation {
     /// The target has a version that the source has had.
@@ -43,13 +44,14 @@ pub(crate) enum Observation {
     Unchanged,
 }
 
-/// A key whose rows have differed in every look so far.
+/// A key whose rows have differed in every read so far.
 #[derive(Debug, Default)]
 pub(crate) struct Suspect {
     pub(crate) rows: [Row; 2],
     /// The digests of the source's versions.
     versions: HashSet<u64>,
-    /// For each aspect, the time since which the target has kept a value that the source never showed.
+    /// For each entry of `Row::aspects`, the time since which the target has had a value that was
+    /// never seen in the source.
     wrong_since: Vec<Option<Instant>>,
 }
 
@@ -100,7 +102,8 @@ impl Suspect {
 mod tests {
     use super::*;
 
-    /// Looks at a key once a second. Each look is `SOURCE/TARGET`, with a digit for each column.
+    /// Simulates one observation of a key per second and returns the verdict. Each word of `looks`
+    /// is `SOURCE/TARGET`, with a digit for each column.
     fn outcome(looks: &str) -> Option<(Verdict, Vec<usize>)> {
         let row = |text: &str| {
             let (mut row, cells) =

@@ -1,13 +1,14 @@
-//! Seeded chance, and what it does to bytes.
+//! A seeded random number generator and the byte mutations built on it.
 //!
-//! Most inputs of a parser are refused at their first byte. So a mutation begins with an input that
-//! is good, and changes what parsers believe: lengths, counts, versions, ends, the order of parts.
+//! A parser rejects most random inputs at the first byte. Mutation therefore starts from a valid
+//! input and changes the parts that parsers trust: lengths, counts, versions, terminators and the
+//! order of parts.
 
-/// A generator (SplitMix64): the same seed says the same on every machine.
+/// A SplitMix64 generator. A seed gives the same sequence on every machine.
 #[derive(Clone, Debug)]
 pub struct Chance(u64);
 
-/// Values at the edges of number types, and those that are special in the formats at hand.
+/// Boundary values of the integer types, and values that are special in the fuzzed formats.
 const EDGES: [u64; 14] = [
     0,
     1,
@@ -25,7 +26,7 @@ const EDGES: [u64; 14] = [
     u64::MAX,
 ];
 
-/// Variable-length numbers: the greatest, one that does not end, one above the range.
+/// Edge-case varints: the maximum values, an unterminated one and an out-of-range one.
 const VARINTS: [&[u8]; 4] = [
     &[0xff, 0xff, 0xff, 0xff, 0x0f],
     &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
@@ -33,16 +34,16 @@ const VARINTS: [&[u8]; 4] = [
     &[0x80, 0x80, 0x80, 0x80, 0x10],
 ];
 
-/// No input grows beyond this.
+/// Maximum size of a mutated input, in bytes.
 const LONGEST: usize = 64 << 10;
 
 impl Chance {
-    /// Begins with a seed.
+    /// Creates a generator from a seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub const fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -51,17 +52,17 @@ impl Chance {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`; zero when there is none.
+    /// Returns a random number below `end`, or zero if `end` is zero.
     pub fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.next() % (end.max(1) as u64)).unwrap_or(0)
     }
 
-    /// One of some.
+    /// Returns a random element, or `None` if the slice is empty.
     pub fn one_of<T: Clone>(&mut self, some: &[T]) -> Option<T> {
         some.get(self.below(some.len())).cloned()
     }
 
-    /// An input of the corpus, changed a few times.
+    /// Returns a random corpus input with one to four mutations applied.
     pub fn mutated(&mut self, corpus: &[Vec<u8>]) -> Vec<u8> {
         let mut bytes = self.one_of(corpus).unwrap_or_default();
         for _ in 0..=self.below(4) {
@@ -99,13 +100,13 @@ impl Chance {
         }
     }
 
-    /// Puts a number from the edges, of 1 to 8 bytes in either order, over what is there.
+    /// Overwrites 1 to 8 bytes with a boundary value, in either byte order.
     fn number(&mut self, bytes: &mut [u8]) {
         let number = self.one_of(&EDGES).unwrap_or(0);
         self.overwrite(bytes, number);
     }
 
-    /// Puts a number there that could be a length: of what follows, or a little more or less.
+    /// Overwrites bytes with a plausible length: a number up to about the size of the input.
     fn length(&mut self, bytes: &mut [u8]) {
         let near = self.below(bytes.len() + 1) as u64;
         let number = near.wrapping_add(self.below(5) as u64).wrapping_sub(2);
@@ -145,7 +146,7 @@ impl Chance {
         bytes.splice(at..at, varint.iter().copied());
     }
 
-    /// Puts a piece of another input in.
+    /// Replaces a range with a piece of another corpus input.
     fn splice(&mut self, bytes: &mut Vec<u8>, corpus: &[Vec<u8>]) {
         let Some(other) = self.one_of(corpus) else { return };
         let from = self.range(other.len());

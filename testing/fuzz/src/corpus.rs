@@ -1,16 +1,17 @@
-//! The committed inputs.
+//! The fuzz corpus that is committed to the repository.
 
 use std::path::PathBuf;
 
-/// The folder of an entry's inputs.
+/// Returns the directory of an entry's corpus.
 pub fn folder(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name)
 }
 
-/// An entry's inputs, by name of file.
+/// Reads an entry's inputs, sorted by file name.
 ///
 /// # Errors
-/// When there are none: an entry without a corpus tests next to nothing.
+/// Fails if the corpus is unreadable or empty, because an entry without a corpus tests almost
+/// nothing.
 pub fn read(name: &str) -> std::io::Result<Vec<(String, Vec<u8>)>> {
     let mut inputs = Vec::new();
     for file in std::fs::read_dir(folder(name))? {

@@ -1,24 +1,25 @@
-//! Every fuzz entry of the workspace (rule T5), run in one of two ways: `cargo test -p
-//! highwater-fuzz` runs the corpus and seeded mutations of it on the stable toolchain; `make fuzz`
-//! runs cargo-fuzz, whose coverage finds what chance does not.
+//! All fuzz entries of the workspace (rule T5). `cargo test -p highwater-fuzz` runs the corpus and
+//! seeded mutations of it on the stable toolchain. `make fuzz` runs cargo-fuzz, whose coverage
+//! guidance finds what random mutation misses.
 //!
-//! An entry is a plain function in the crate of its parser, listed in that crate's `fuzz::ENTRIES`.
-//! Its corpus is the folder of its name under `corpus`; an input that once failed is put there.
+//! An entry is a plain function in its parser's crate, listed in that crate's `fuzz::ENTRIES`. Its
+//! corpus is the directory of the same name under `corpus`. Inputs that once failed are added
+//! there.
 
 pub mod chance;
 pub mod corpus;
 pub mod trial;
 
-/// A parser that takes any bytes; a panic is a fault.
+/// A fuzz target that accepts arbitrary bytes. A panic is a bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// Its name, and that of its corpus.
+    /// The name of the entry and of its corpus directory.
     pub name: &'static str,
-    /// The function.
+    /// The function that runs the parser on an input.
     pub run: fn(&[u8]),
 }
 
-/// All entries of the libraries.
+/// Returns the fuzz entries of all library crates.
 pub fn entries() -> Vec<Entry> {
     [
         highwater_protocol::fuzz::ENTRIES,

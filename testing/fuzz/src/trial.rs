@@ -1,4 +1,4 @@
-//! Running an entry on inputs, and saying which one it failed on.
+//! Runs an entry on inputs and reports the input on which it fails.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -7,44 +7,48 @@ use std::time::{Duration, Instant};
 use crate::Entry;
 use crate::chance::Chance;
 
-/// No input may take longer.
+/// Time limit for a single input.
 const LONGEST: Duration = Duration::from_secs(5);
 
-/// How memory is measured: by the allocator of the test program, which is the only thing running.
+/// Hooks that measure memory through the test program's allocator. Nothing else may run in the
+/// process meanwhile.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Forgets the greatest use so far; gives the use now.
+    /// Resets the peak and returns the current usage in bytes.
     pub reset: fn() -> usize,
-    /// The greatest use since, in bytes.
+    /// Returns the peak usage since the last reset, in bytes.
     pub peak: fn() -> usize,
 }
 
 impl Memory {
-    /// Where it cannot be measured.
+    /// No-op hooks for when memory cannot be measured.
     pub const UNKNOWN: Self = Self { reset: || 0, peak: || 0 };
 }
 
-/// What an entry is held to.
+/// A fuzz entry and the limits that it must stay within.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// The entry.
+    /// The entry under test.
     pub entry: Entry,
-    /// How memory is measured.
+    /// The hooks that measure memory.
     pub memory: Memory,
-    /// Bytes that any input may take; each of its own bytes may take [`PER_BYTE`] more.
+    /// Memory allowed for any input, in bytes. Each byte of input adds [`PER_BYTE`] to the
+    /// allowance.
     pub room: usize,
-    /// Where an input is written that fails.
+    /// The directory in which failing inputs are saved.
     pub failures: PathBuf,
 }
 
-/// A decoded message is larger than its bytes: a string of one byte takes 24 and its allocation.
+/// Memory allowed per byte of input. A decoded message is larger than its encoding: a one-byte
+/// string takes 24 bytes plus its allocation.
 pub const PER_BYTE: usize = 256;
 
 impl Trial {
-    /// Runs one input.
+    /// Runs the entry on one input.
     ///
     /// # Errors
-    /// What went wrong, and where the input was written.
+    /// Fails on a panic or an exceeded memory or time limit. The message names the file in which
+    /// the input was saved.
     pub fn run(&self, input: &[u8]) -> Result<(), String> {
         let before = (self.memory.reset)();
         let began = Instant::now();
@@ -62,10 +66,10 @@ impl Trial {
         }
     }
 
-    /// Runs mutations of the corpus for a time; gives their number.
+    /// Runs mutations of the corpus for the duration `time`, and returns the number of runs.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    /// Fails in the same cases as [`run`](Self::run).
     pub fn mutate(&self, seed: u64, corpus: &[Vec<u8>], time: Duration) -> Result<u64, String> {
         let mut chance = Chance::new(seed);
         let until = Instant::now() + time;
@@ -98,7 +102,7 @@ fn write(folder: &Path, name: &str, input: &[u8]) -> std::io::Result<PathBuf> {
     Ok(path)
 }
 
-/// FNV-1a: a name for an input.
+/// Returns the FNV-1a hash of an input, for use in its file name.
 fn hash(input: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     input.iter().fold(0xcbf2_9ce4_8422_2325, step)

@@ -1,5 +1,5 @@
-//! Every entry on its corpus, and on seeded mutations of it. `FUZZ_SEED` chooses the mutations (`HW_SEED`),
-//! and `FUZZ_SECONDS` how long they go on in all (10).
+//! Runs every entry on its corpus and on seeded mutations of it. `FUZZ_SEED` selects the mutations
+//! (default: `HW_SEED`), and `FUZZ_SECONDS` sets their total duration (default: 10).
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
@@ -22,23 +22,25 @@ const MEMORY: Memory = Memory {
     peak: || ALLOCATOR.peak_usage(),
 };
 
-/// What any input may take: buffers of a fixed size that are made whatever comes.
+/// Returns an entry's base memory allowance, which covers fixed-size buffers that are allocated for
+/// any input.
 fn room(name: &str) -> usize {
     match name {
-        // An LZ4 frame says the size of its blocks, up to 4 MiB, and has two of them.
+        // An LZ4 frame declares its block size, up to 4 MiB, and the decoder holds two blocks.
         "compression" | "record-batches" | "kafka-frames" => 24 << 20,
-        // The regular expressions of a list have a ceiling each.
+        // The size limit applies to each regular expression of a list separately.
         "include-list" | "postgres-config" | "subject-rules" | "server-settings"
         | "transform-chain" => 64 << 20,
-        // Deflate expands up to a thousandfold, and a column or a member takes more room than its bytes.
+        // Deflate expands data up to a thousandfold, and a decoded column or member is larger than
+        // its encoding.
         "mysql-binlog" | "mysql-json" => 32 << 20,
-        // As many values as the schema has parts, of which a short text makes many.
+        // A value is allocated for each node of the schema, and a short text can define many nodes.
         "avro" => 32 << 20,
         _ => 1 << 20,
     }
 }
 
-/// One test, so that nothing else of this program takes memory meanwhile.
+/// This is a single test so that nothing else in the process allocates while memory is measured.
 #[test]
 fn no_input_harms() {
     a_fault_is_seen();
@@ -70,7 +72,7 @@ fn no_input_harms() {
     assert!(faults.is_empty(), "FUZZ_SEED={seed}\n{}", faults.join("\n"));
 }
 
-/// The same seed says the same, so that a fault that was seen can be seen again.
+/// Determinism makes a failure reproducible from its seed.
 #[test]
 fn mutations_come_back_with_their_seed() {
     use highwater_fuzz::chance::Chance;
@@ -83,7 +85,8 @@ fn mutations_come_back_with_their_seed() {
     assert_ne!(inputs(1), inputs(2));
 }
 
-/// The harness sees a panic and a length that is believed, and says where the input is.
+/// Checks that the harness detects a panic and an excessive allocation, and reports where it saved
+/// the input.
 fn a_fault_is_seen() {
     use highwater_fuzz::Entry;
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("fuzz-of-itself");
@@ -93,7 +96,7 @@ fn a_fault_is_seen() {
         room: 8 << 20,
         failures: folder.clone(),
     };
-    // Nobody needs to read of the panic that is wanted.
+    // Suppress the output of the expected panic.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let fault = trial(|input| assert!(input.len() < 3)).run(b"four").unwrap_err();

@@ -1,4 +1,4 @@
-//! The Batch API: requests in one, served one after the other whatever becomes of each.
+//! The Batch API. Requests are served in order, regardless of each one's outcome.
 
 use base64::prelude::*;
 use http::Request;
@@ -28,7 +28,7 @@ impl Instance {
                 "execution_time": 0,
             }));
         }
-        // The id comes back as a text, as pysnc expects of the number that it sends.
+        // Return the ID as a string, as PySNC expects even though it sends a number.
         let answer = json!({
             "batch_request_id": body["batch_request_id"].to_string().trim_matches('"'),
             "serviced_requests": serviced,

@@ -1,4 +1,4 @@
-//! Rows as they are shown: projected, without hidden columns, raw or as display values.
+//! Renders rows for responses: projected, without hidden columns, and as raw or display values.
 
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use serde_json::{Map, Value};
@@ -10,7 +10,7 @@ use crate::table::{Kind, Row, Table, cell};
 use crate::wire::Asked;
 
 impl Instance {
-    /// The kind of a column, which may be reached through references (`caller_id.name`).
+    /// Returns the kind of a column, which may be reached through references (`caller_id.name`).
     pub(crate) fn kind(&self, table: &Table, path: &str) -> Option<Kind> {
         match path.split_once('.') {
             None => table.columns.get(path).copied(),
@@ -18,7 +18,7 @@ impl Instance {
         }
     }
 
-    /// The raw value of such a column.
+    /// Returns the raw value of a column, which may be reached through references.
     pub(crate) fn value<'a>(&'a self, table: &Table, row: &'a Row, path: &str) -> &'a str {
         let Some((column, rest)) = path.split_once('.') else { return cell(row, path) };
         let Some(target) = self.target(table, column) else { return "" };
@@ -31,10 +31,10 @@ impl Instance {
     }
 }
 
-/// Stands for half of a surrogate pair, which a Rust string cannot hold.
+/// Placeholder for half of a surrogate pair, which a Rust string cannot hold.
 pub(crate) const HALF_PAIR: char = '\u{f8ff}';
 
-/// How a request wants rows.
+/// The row format that a request asks for: columns, display values and links.
 pub(crate) struct Layout<'a> {
     instance: &'a Instance,
     table: &'a Table,
@@ -58,7 +58,7 @@ impl<'a> Layout<'a> {
         Self { instance, table, asked, columns: columns.collect(), display, has_links }
     }
 
-    /// The row as JSON.
+    /// Renders a row as JSON.
     pub(crate) fn text(&self, row: &Row) -> String {
         serde_json::to_string(&Shown(self, row)).unwrap_or_default().replace(HALF_PAIR, r"\ud83d")
     }

@@ -1,4 +1,5 @@
-//! The paths below `/sim/`, by which other programs steer an instance. README.md lists them.
+//! The control API below `/sim/`, through which other programs configure the simulator. README.md
+//! lists its paths.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,17 +12,17 @@ use crate::instance::{Instance, Version};
 use crate::table::{Row, row};
 use crate::wire::{Asked, Reply};
 
-/// Many rows of the past.
+/// A request to insert many rows with past timestamps.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fill {
-    /// Their table.
+    /// The target table.
     pub table: String,
-    /// How many.
+    /// Number of rows.
     pub rows: i64,
-    /// How many share a second.
+    /// Number of rows per timestamp second.
     pub per_second: i64,
-    /// What each of them holds.
+    /// The cells that every row gets.
     #[serde(default)]
     pub cells: BTreeMap<String, String>,
 }
@@ -37,7 +38,7 @@ struct Write {
 }
 
 impl Instance {
-    /// Makes rows of which the newest are a minute old.
+    /// Inserts rows with past timestamps, of which the newest are a minute old.
     pub fn fill(&mut self, Fill { table, rows, per_second, cells }: &Fill) {
         let mut template = row_of(cells);
         for age in 0..*rows {

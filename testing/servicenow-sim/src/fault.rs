@@ -1,4 +1,4 @@
-//! What can go wrong with a request, and which request it meets.
+//! Injected faults, and the choice of the requests that they affect.
 
 use rand::RngExt as _;
 use serde::{Deserialize, Serialize};
@@ -11,64 +11,67 @@ pub(crate) const CANCELLED: &str = "Transaction cancelled: maximum execution tim
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Requests of one session that may queue up (KB3047080).
+/// Maximum number of queued requests in one session (KB3047080).
 const SESSION_QUEUE: usize = 10;
 
-/// What can go wrong.
+/// A fault that the simulator can inject into a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// This status, and nothing is done.
+    /// Responds with this status without applying the request.
     Status(u16),
-    /// It is done, and then answered with this status.
+    /// Applies the request, then responds with this status.
     StatusAfter(u16),
-    /// 429 with a `Retry-After` of so many seconds.
+    /// Responds 429 with a `Retry-After` of this many seconds.
     RetryAfter(u64),
-    /// 409, with a text that asks to try again.
+    /// Responds 409 with a message that asks for a retry.
     Locked,
-    /// The page of a hibernating instance, with status 200.
+    /// Responds 200 with the web page of a hibernating instance.
     Asleep,
-    /// The transaction quota strikes while the answer is streamed: 200, half of the rows, and an `error`.
+    /// Simulates the transaction quota expiring while the response is streamed: 200, half of the
+    /// rows, and an `error`.
     HalfArray,
-    /// It is done, and the answer is half of its JSON.
+    /// Applies the request, and responds with half of the JSON.
     Malformed,
-    /// No connection comes about.
+    /// Fails to establish a connection.
     Unreachable,
-    /// The connection is cut, and nothing is done.
+    /// Closes the connection without applying the request.
     Cut,
-    /// It is done, and the connection is cut inside the answer.
+    /// Applies the request, and closes the connection in the middle of the response.
     CutInAnswer,
-    /// The connection is cut, and it is done so many milliseconds later.
+    /// Closes the connection, and applies the request this many milliseconds later.
     CutAndDoneLater(u64),
-    /// It is done and answered so many milliseconds later, whether anybody waits or not.
+    /// Applies the request and responds this many milliseconds later, even if the client has
+    /// stopped waiting.
     Slow(u64),
-    /// The access token is revoked first.
+    /// Revokes the access token before handling the request.
     Revoked,
 }
 
-/// A fault that waits for its requests.
+/// A fault scheduled for matching requests.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scheduled {
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
-    /// To requests that have this text in their `METHOD /path?query`.
+    /// Text that a request's `METHOD /path?query` must contain.
     #[serde(default)]
     pub on: String,
-    /// After so many of them have passed.
+    /// Number of matching requests to let through first.
     #[serde(default)]
     pub skip: usize,
-    /// So often.
+    /// Number of requests to inject the fault into.
     pub times: usize,
 }
 
 impl Instance {
-    /// The next request with this text in its `METHOD /path?query` meets the fault.
+    /// Injects a fault into the next request whose `METHOD /path?query` contains `on`.
     pub fn fail_once(&mut self, on: &str, fault: Fault) {
         self.faults.push(Scheduled { fault, on: on.to_owned(), skip: 0, times: 1 });
     }
 
-    /// What a request meets that comes now.
+    /// Returns the fault for an arriving request, if any: overload, a scheduled fault or a random
+    /// one.
     pub(crate) fn fault(&mut self, asked: &Asked, line: &str) -> Option<Fault> {
         self.overload(asked).or_else(|| self.scheduled(line)).or_else(|| self.by_seed())
     }
@@ -106,7 +109,8 @@ impl Instance {
         }
         let delay = self.dice.random_range(0..=self.switches.fault_delay_ms);
         let status = [202, 408, 499, 500, 502, 503, 504][self.dice.random_range(0..7)];
-        // A token that is refused as soon as it is made is no passing fault.
+        // Revoke only old tokens, because rejecting a newly issued token would not be a transient
+        // fault.
         let is_old = self.grant.as_ref().is_some_and(|it| self.now_ms() - it.issued_ms > 120_000);
         let all = [
             Status(status),
@@ -128,7 +132,8 @@ impl Instance {
     }
 }
 
-/// The answer of that status: a page where the front gives it, and JSON where the instance does.
+/// Returns the response for a status: a web page if a gateway would send it, and JSON if the
+/// instance would.
 pub(crate) fn status(status: u16) -> Reply {
     match status {
         202 | 499 => Reply::empty(status),
@@ -138,7 +143,7 @@ pub(crate) fn status(status: u16) -> Reply {
     }
 }
 
-/// See [`Fault::HalfArray`].
+/// Truncates a list response as described for [`Fault::HalfArray`].
 pub(crate) fn cancelled(reply: Reply) -> Reply {
     let Ok(mut body) = serde_json::from_str::<Value>(&reply.body) else { return reply };
     let Some(rows) = body["result"].as_array_mut() else { return reply };

@@ -1,4 +1,5 @@
-//! The way of a request: it is noted, takes its time, meets its fault, and is done even if nobody waits any more.
+//! The request path. A request is journaled, delayed and subjected to its fault, and is executed
+//! even if its client has stopped waiting.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,41 +14,41 @@ use crate::fault::{self, Fault};
 use crate::instance::Instance;
 use crate::wire::{Asked, Reply};
 
-/// An instance that many may ask. A clone is the same one.
+/// A shared handle to a simulated instance. Clones refer to the same instance.
 #[derive(Clone)]
 pub struct Simulator(Arc<Mutex<Instance>>);
 
-/// Why there is no whole answer.
+/// The reason why a request has no complete response.
 #[derive(Debug)]
 pub enum Broken {
-    /// No connection came about.
+    /// No connection was established.
     Unreachable,
-    /// The connection was cut.
+    /// The connection was closed before the response.
     Cut,
-    /// It was cut inside of this answer.
+    /// The connection was closed in the middle of this response.
     Inside(Box<Response<Bytes>>),
 }
 
 /// A request in the journal.
 #[derive(Clone, Debug, Serialize)]
 pub struct Entry {
-    /// When it came, by the instance's clock.
+    /// Arrival time on the instance's clock, in Unix milliseconds.
     pub at_ms: i64,
     /// `METHOD /path?query`, decoded.
     pub line: String,
-    /// Its body.
+    /// The request body.
     pub body: String,
-    /// How many were in flight, itself among them.
+    /// Number of requests in flight on arrival, including this one.
     pub in_flight: usize,
-    /// What it met.
+    /// The injected fault, if any.
     pub fault: Option<Fault>,
-    /// The status of its answer; 0 until its client has had one.
+    /// The response status. 0 until the client has received a response.
     pub status: u16,
-    /// Bytes of that answer's body, uncompressed.
+    /// Uncompressed size of the response body, in bytes.
     pub bytes: usize,
 }
 
-/// Counts a request as long as its client waits.
+/// A guard that counts a request as in flight while its client waits.
 struct Waiting<'a>(&'a Simulator);
 
 impl Drop for Waiting<'_> {
@@ -57,22 +58,22 @@ impl Drop for Waiting<'_> {
 }
 
 impl Simulator {
-    /// An instance without rows, whose ids and faults follow from the seed.
+    /// Creates an empty instance. The seed determines its IDs and random faults.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(Instance::new(seed))))
     }
 
-    /// The instance as it is now.
+    /// Locks and returns the instance, after committing the delayed writes that are due.
     pub fn instance(&self) -> MutexGuard<'_, Instance> {
         let mut instance = self.0.lock();
         instance.commit_what_is_due();
         instance
     }
 
-    /// Answers a request.
+    /// Handles a request and returns its response.
     ///
     /// # Errors
-    /// Where a fault breaks the connection.
+    /// Fails if an injected fault breaks the connection.
     pub async fn answer(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Broken> {
         let asked = Asked::new(request);
         if let Some(path) = asked.path().strip_prefix("/sim/") {

@@ -21,7 +21,7 @@ impl Instance {
         let mut result = self.transform(mapped.collect());
         result["table"] = "incident".into();
         self.insert(name, cells);
-        // The status is 201 whatever became of the transformation.
+        // The status is 201 even if the transformation failed.
         let body =
             json!({ "import_set": "ISET0010001", "staging_table": name, "result": [result] });
         Ok(Reply::json(201, body))

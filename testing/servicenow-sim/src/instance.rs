@@ -1,4 +1,4 @@
-//! What an instance holds, and how rows come to be.
+//! The state of a simulated instance, and its write operations.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,29 +15,29 @@ use crate::login::{Grant, USER};
 use crate::switches::Switches;
 use crate::table::{self, Kind, Row, Table, VIEW, cell, row};
 
-/// 2026-01-01, in milliseconds.
+/// The initial clock value, 2026-01-01, in Unix milliseconds.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
-/// One commit of a row.
+/// One committed version of a row.
 #[derive(Clone, Debug)]
 pub struct Version {
-    /// Its table.
+    /// The row's table.
     pub table: String,
-    /// Its `sys_id`.
+    /// The row's `sys_id`.
     pub id: String,
-    /// None where it was deleted.
+    /// The row's contents. `None` for a delete.
     pub row: Option<Arc<Row>>,
 }
 
-/// See the module's text.
+/// A simulated instance: its tables, clock, settings and request journal.
 pub struct Instance {
-    /// How it is set up.
+    /// The instance's settings.
     pub switches: Switches,
-    /// Faults that wait for their requests.
+    /// The scheduled faults.
     pub faults: Vec<Scheduled>,
-    /// The requests that came, in order.
+    /// All received requests, in order.
     pub journal: Vec<Entry>,
-    /// All commits, in order: the truth that tests compare with.
+    /// All commits, in order. Tests use them as the ground truth.
     pub history: Vec<Version>,
     /// Failed logins since the last successful one.
     pub failed_logins: usize,
@@ -46,9 +46,9 @@ pub struct Instance {
     pub(crate) tables: BTreeMap<String, Table>,
     pub(crate) dice: StdRng,
     pub(crate) grant: Option<Grant>,
-    /// Requests whose clients wait.
+    /// Number of requests whose clients are waiting.
     pub(crate) in_flight: usize,
-    /// Rows that are stamped, with the times of their commits.
+    /// Writes that have a timestamp but are not yet visible, each with its commit time.
     uncommitted: Vec<(i64, Version)>,
     clock: (Instant, i64),
 }
@@ -74,7 +74,8 @@ impl Instance {
         instance
     }
 
-    /// The dictionary names a column under the table that brings it in.
+    /// Adds a table to the dictionary. An inherited column is listed only under the table that
+    /// defines it.
     fn describe(&mut self, Table { name, parent, columns, .. }: &Table) {
         let parent = parent.unwrap_or_default();
         self.write("sys_db_object", name, row([("name", &**name), ("super_class", parent)]), 0);
@@ -87,31 +88,32 @@ impl Instance {
         }
     }
 
-    /// Its clock, in milliseconds since 1970.
+    /// Returns the instance's current time, in Unix milliseconds.
     pub fn now_ms(&self) -> i64 {
         self.clock.1 + self.clock.0.elapsed().as_millis() as i64
     }
 
-    /// Sets its clock.
+    /// Sets the instance's clock, in Unix milliseconds.
     pub fn set_clock(&mut self, now_ms: i64) {
         self.clock = (Instant::now(), now_ms);
     }
 
-    /// A new `sys_id`.
+    /// Generates a random `sys_id`.
     pub fn new_id(&mut self) -> String {
         format!("{:032x}", self.dice.random::<u128>())
     }
 
-    /// Makes a row, and says its id.
+    /// Inserts a row and returns its ID.
     pub fn insert(&mut self, table: &str, cells: Row) -> String {
         let id = self.new_id();
         self.write(table, &id, cells, 0);
         id
     }
 
-    /// Makes or changes a row. It is stamped now, unless `cells` have stamps, and seen `late_ms` later.
+    /// Inserts or updates a row. The row is timestamped now, unless `cells` has timestamps, and
+    /// becomes visible `late_ms` later.
     pub fn write(&mut self, table: &str, id: &str, mut cells: Row, late_ms: i64) {
-        // Whoever writes a row waits for its lock.
+        // A writer waits for the row's lock, so earlier writes of this row commit first.
         self.commit_where(|_, version| version.table == table && version.id == id);
         let has_entries = self.append_to_journals(table, id, &mut cells);
         let Some(its) = self.tables.get(table) else { return };
@@ -144,7 +146,7 @@ impl Instance {
         !entries.is_empty()
     }
 
-    /// Deletes a row, which `sys_audit_delete` notes.
+    /// Deletes a row, and records the delete in `sys_audit_delete`.
     pub fn delete(&mut self, table: &str, id: &str) {
         self.commit_where(|_, version| version.table == table && version.id == id);
         self.commit(Version { table: table.into(), id: id.into(), row: None });
@@ -177,7 +179,7 @@ impl Instance {
         Some(Cow::Owned(table::view(self.tables.get("incident")?, self.tables.get("task_sla")?)))
     }
 
-    /// The committed rows of a table or view, hidden ones too.
+    /// Returns the committed rows of a table or view, including hidden ones.
     pub fn rows(&self, table: &str) -> Vec<Arc<Row>> {
         self.table(table).map_or_else(Vec::new, |table| table.rows.values().cloned().collect())
     }

@@ -1,8 +1,10 @@
-//! A simulated ServiceNow instance: the Table API with its quirks, and faults by switch, at the n-th request or by
-//! seed. It is made from documentation and public reports; no real instance has been compared with it.
+//! A simulated ServiceNow instance: the Table API with its quirks, and faults that are injected by
+//! setting, by schedule or at random. It is based on documentation and public reports, and has not
+//! been compared with a real instance.
 //!
-//! A test asks it directly ([`Simulator::answer`]), on Tokio's clock, so that an hour of waiting takes none;
-//! other programs ask over HTTP ([`serve`]), and steer it below `/sim/`.
+//! A test calls it directly ([`Simulator::answer`]) on Tokio's clock, so an hour of waiting takes
+//! no time. Other programs use HTTP ([`serve`]), and control the simulator through the paths below
+//! `/sim/`.
 //!
 //! ```
 //! use highwater_servicenow_sim::{Simulator, row};

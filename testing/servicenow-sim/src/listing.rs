@@ -1,4 +1,5 @@
-//! Lists and counts. The limit is applied first and the access rules then, so a short page is not the last.
+//! List and count requests. The limit is applied before the access rules, so a short page need not
+//! be the last.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl Instance {
         if is_over_quota { cancelled(reply) } else { reply }
     }
 
-    /// The Aggregate API, which counts before access rules, too.
+    /// Serves the Aggregate API, which also counts rows before access rules are applied.
     pub(crate) fn count(&self, table: &Table, asked: &Asked) -> Reply {
         let count = self.select(table, asked, usize::MAX).len().to_string();
         Reply::result(200, &json!({ "stats": { "count": count } }).to_string())
@@ -62,7 +63,7 @@ impl Instance {
         Some(Query::parse(self, table, self.switches.hidden_rows.get(&table.name)?))
     }
 
-    /// The rows that match, in order; at least the first `needed`.
+    /// Returns the matching rows in order, at least the first `needed` of them.
     fn select<'a>(&self, table: &'a Table, asked: &Asked, needed: usize) -> Vec<&'a Arc<Row>> {
         let query = Query::parse(self, table, &filter(asked));
         let order = query.order.iter().map(|sort| (sort.column.as_str(), sort.descending));
@@ -73,7 +74,7 @@ impl Instance {
         }
         let mut found: Vec<_> = table.rows.iter().filter(|(_, row)| query.matches(row)).collect();
         if !query.order.is_empty() {
-            // The order among equals differs from request to request.
+            // Rows that sort equally come in a different order for each request.
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
             found.sort_by_cached_key(|(id, _)| hasher.hash_one((id, self.journal.len())));
             found.sort_by(|(_, one), (_, other)| query.compare(one, other));
@@ -82,7 +83,7 @@ impl Instance {
     }
 }
 
-/// The encoded query, or else the bare `name=value` parameters.
+/// Returns the request's encoded query, or else one built from its bare `name=value` parameters.
 fn filter(asked: &Asked) -> String {
     let bare = asked.parameters.iter().filter(|(name, _)| !name.starts_with("sysparm_"));
     match asked.parameter("sysparm_query") {

@@ -1,5 +1,5 @@
-//! Who may ask: user `connect` with password `open-sesame`, OAuth client `client-id` with `client-sesame`,
-//! and API key `key-sesame`.
+//! Authentication. The simulator accepts user `connect` with password `open-sesame`, OAuth client
+//! `client-id` with `client-sesame`, and API key `key-sesame`.
 
 use base64::prelude::*;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
@@ -16,7 +16,7 @@ const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 const REFRESH_TOKEN: &str = "refresh-sesame";
 const LIFETIME_MS: i64 = 1_800_000;
 
-/// The access token that holds.
+/// The currently valid access token.
 #[derive(Clone)]
 pub(crate) struct Grant {
     token: String,
@@ -24,7 +24,7 @@ pub(crate) struct Grant {
 }
 
 impl Instance {
-    /// Answers a request that has come through the front.
+    /// Authenticates a request and routes it.
     pub(crate) fn execute(&mut self, asked: &Asked) -> Reply {
         let now = self.now_ms();
         self.grant.take_if(|grant| now >= grant.issued_ms + LIFETIME_MS);
@@ -74,7 +74,8 @@ impl Instance {
         Some(is_ours && is_current && self.used_assertions.insert(claims["jti"].as_str()?.into()))
     }
 
-    /// Whoever asks again gets the same token, with what is left of its life.
+    /// Serves the token endpoint. A repeated request gets the same token, with its remaining
+    /// lifetime.
     fn token(&mut self, asked: &Asked) -> Reply {
         let form = form(asked.request.body());
         let field = |name: &str| form.get(name).map_or("", String::as_str);

@@ -1,4 +1,5 @@
-//! Encoded queries: `^OR` binds tighter than `^`, and that tighter than `^NQ`. What is not understood is dropped.
+//! Encoded queries. `^OR` binds tighter than `^`, which binds tighter than `^NQ`. Unrecognized
+//! terms are dropped.
 
 use std::cmp::Ordering;
 
@@ -6,7 +7,7 @@ use crate::clock::shifted;
 use crate::instance::Instance;
 use crate::table::{Kind, Row, Table, cell};
 
-/// The longer before the shorter that it begins with.
+/// The supported operators. An operator comes before any shorter one that is its prefix.
 const OPERATORS: [&str; 17] = [
     "!=",
     "<=",
@@ -27,7 +28,7 @@ const OPERATORS: [&str; 17] = [
     "CONTAINS",
 ];
 
-/// Those that `query_match` covers; all others need `query_range`.
+/// The operators that the `query_match` permission covers. All others need `query_range`.
 const MATCHING: [&str; 6] = ["=", "!=", "IN", "NOT IN", "ISEMPTY", "ISNOTEMPTY"];
 
 struct Condition {
@@ -43,7 +44,7 @@ pub(crate) struct Sort {
     pub(crate) descending: bool,
 }
 
-/// Conditions of which one must hold.
+/// Conditions joined by OR.
 type Group = Vec<Condition>;
 
 pub(crate) struct Query<'a> {
@@ -73,7 +74,7 @@ impl<'a> Query<'a> {
         query
     }
 
-    /// None where the term is invalid.
+    /// Adds a term to the query. Returns `None` if the term is invalid.
     fn take(&mut self, term: &str, groups: &mut Vec<Group>) -> Option<()> {
         if let Some(sort) = term.strip_prefix("ORDERBY") {
             let column = sort.trim_start_matches("DESC").to_owned();
@@ -129,7 +130,7 @@ impl<'a> Query<'a> {
         self.branches.iter().any(|branch| branch.iter().all(|group| group.iter().any(holds)))
     }
 
-    /// A value that `column` is not below in any row that matches: where an index is entered.
+    /// Returns a lower bound of `column` in all matching rows, at which an index scan can start.
     pub(crate) fn least(&self, column: &str) -> &str {
         let bounds =
             |it: &&Condition| it.column == column && [">", ">=", "="].contains(&it.operator);
@@ -159,7 +160,7 @@ impl Condition {
             "!=" => against(value).is_ne(),
             "ISEMPTY" => found.is_empty(),
             "ANYTHING" => true,
-            // It is NULL in the database.
+            // An empty value is NULL in the database.
             _ if found.is_empty() => false,
             "<" => against(value).is_lt(),
             "<=" => against(value).is_le(),
@@ -179,14 +180,15 @@ impl Condition {
     }
 }
 
-/// A join takes all later conditions, but not the order (`JoinQuery` in ServiceNow's PySNC).
+/// Splits a join off a branch. A join takes all later conditions, but not the sort order
+/// (`JoinQuery` in ServiceNow's PySNC).
 fn split_join(branch: &str) -> (String, Option<String>) {
     let Some((own, rest)) = branch.split_once("JOIN") else { return (branch.to_owned(), None) };
     let (join, order) = rest.split_at(rest.find("^ORDERBY").unwrap_or(rest.len()));
     (format!("{own}{order}"), Some(join.to_owned()))
 }
 
-/// The database's collation knows no case.
+/// Compares two values as the database does, with a case-insensitive collation.
 fn collate(kind: Kind, one: &str, other: &str) -> Ordering {
     match kind {
         Kind::Integer => one.parse::<i64>().ok().cmp(&other.parse().ok()),

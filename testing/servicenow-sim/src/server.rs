@@ -1,4 +1,4 @@
-//! An instance over HTTP.
+//! Serves a simulated instance over HTTP.
 
 use std::io::{self, Read as _};
 
@@ -16,15 +16,15 @@ use tokio::net::TcpListener;
 
 use crate::front::{Broken, Simulator};
 
-/// Shorter bodies are not compressed.
+/// Body size in bytes up to which a response is not compressed.
 const SHORT: usize = 1024;
 
 type Chunks = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 
-/// Answers whoever connects.
+/// Accepts and serves connections indefinitely.
 ///
 /// # Errors
-/// When the listener fails.
+/// Fails if the listener fails.
 pub async fn serve(listener: TcpListener, simulator: Simulator) -> io::Result<()> {
     loop {
         let (socket, _) = listener.accept().await?;
@@ -33,11 +33,11 @@ pub async fn serve(listener: TcpListener, simulator: Simulator) -> io::Result<()
     }
 }
 
-/// Answers the requests of one connection, which may be one of TLS.
+/// Serves the requests of one connection, which may be a TLS stream.
 pub async fn converse(socket: impl AsyncRead + AsyncWrite + Unpin, simulator: Simulator) {
     let service = hyper::service::service_fn(|request| answer(request, simulator.clone()));
     let builder = hyper::server::conn::http1::Builder::new();
-    // That connections break is what it is for.
+    // Broken connections are expected, because the simulator causes them on purpose.
     let _ = builder.serve_connection(TokioIo::new(socket), service).await;
 }
 
@@ -60,7 +60,7 @@ async fn answer(request: Request<Incoming>, simulator: Simulator) -> io::Result<
 
 fn chunks(chunks: Vec<io::Result<Bytes>>) -> Chunks {
     let frames = stream::iter(chunks).then(|chunk| async {
-        // What stands before is sent meanwhile.
+        // Yield so that the previous chunk is sent first.
         tokio::task::yield_now().await;
         chunk.map(Frame::data)
     });

@@ -1,10 +1,10 @@
-//! How an instance is set up.
+//! The settings of a simulated instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
-/// All are off by default. A column is named `table.column`.
+/// The simulator's settings, all off by default. A column is named `table.column`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Switches {
@@ -14,11 +14,13 @@ pub struct Switches {
     pub hidden_columns: BTreeSet<String>,
     /// By column, an encoded query of the rows in which it is left out: a field ACL with a condition.
     pub hidden_cells: BTreeMap<String, String>,
-    /// By column, the UTF-16 units that it stores. Longer text is truncated, even inside a surrogate pair.
+    /// By column, the maximum length in UTF-16 units. Longer text is truncated, even inside a
+    /// surrogate pair.
     pub max_lengths: BTreeMap<String, usize>,
-    /// Columns whose new values are dropped in silence.
+    /// Columns whose new values are silently dropped.
     pub read_only_columns: BTreeSet<String>,
-    /// Columns whose range conditions and sorting are dropped in silence (`query_range`).
+    /// Columns whose range conditions and sorting are silently dropped (no `query_range`
+    /// permission).
     pub unranged_columns: BTreeSet<String>,
     /// Tables that answer 403.
     pub forbidden_tables: BTreeSet<String>,
@@ -28,36 +30,36 @@ pub struct Switches {
     pub invalid_query_returns_no_rows: bool,
     /// `glide.rest.table_api.admin_only_sys_fields`: a `sys_id` in a POST is ignored.
     pub admin_only_sys_fields: bool,
-    /// Minutes by which the user's zone is east of UTC.
+    /// Offset of the user's time zone east of UTC, in minutes.
     pub zone_minutes: i64,
-    /// Whether times in queries are read in that zone.
+    /// Whether times in queries are interpreted in the user's time zone.
     pub literals_in_zone: bool,
-    /// Each answer comes from a node whose clock is off by up to this, in milliseconds.
+    /// Maximum clock error of the node that sends a response, in milliseconds.
     pub skew_ms: i64,
-    /// Rows of a page at most, whatever is asked for.
+    /// Maximum number of rows in a page, regardless of the requested limit.
     pub page_cap: Option<usize>,
-    /// A page of more rows runs into the transaction quota.
+    /// Page size above which a request exceeds the transaction quota.
     pub quota_rows: Option<usize>,
-    /// Sorting more rows runs into the transaction quota whatever the limit, as without an index
-    /// (KB0866547).
+    /// Number of sorted rows above which a request exceeds the transaction quota regardless of its
+    /// limit, as happens without an index (KB0866547).
     pub quota_sorted_rows: Option<usize>,
-    /// Failed logins that lock the user; 5 on a new instance ("Specify lockout for failed login
-    /// attempts").
+    /// Number of failed logins that lock the user; 5 on a new instance ("Specify lockout for failed
+    /// login attempts").
     pub lockout: Option<usize>,
     /// The public key of the JWT verifier map in Base64: a P-256 point, or RSA in PKCS #1.
     pub jwt_public_key: String,
-    /// Requests of a batch beyond so many come back unserviced.
+    /// Maximum number of requests served per batch. The rest are returned as unserviced.
     pub batch_quota: Option<usize>,
-    /// Something on the way takes `X-Total-Count` out.
+    /// Whether a gateway removes the `X-Total-Count` header.
     pub strips_count: bool,
-    /// Requests an hour, beyond which it answers 429 with `Retry-After`.
+    /// Maximum requests per hour. Further requests get 429 with `Retry-After`.
     pub hourly_limit: Option<u64>,
-    /// Requests at once, beyond which it answers 429 without.
+    /// Maximum concurrent requests. Further requests get 429 without `Retry-After`.
     pub semaphore: Option<usize>,
-    /// Time of a round trip, in milliseconds.
+    /// Round-trip time, in milliseconds.
     pub latency_ms: u64,
-    /// The share of requests that meet a fault of the seed's choice, from 0 to 1.
+    /// Fraction of requests that get a random fault, from 0 to 1.
     pub fault_rate: f64,
-    /// How slow or late such a fault is at most, in milliseconds.
+    /// Maximum delay of a random fault, in milliseconds.
     pub fault_delay_ms: u64,
 }

@@ -1,12 +1,12 @@
-//! Tables, and those that an instance comes with.
+//! The table model, and the tables of a new instance.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Cells by column; one that is missing is empty.
+/// A row's cells by column. A missing cell is empty.
 pub type Row = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A row of these cells.
+/// Builds a row from pairs of column and value.
 pub fn row<'a>(cells: impl IntoIterator<Item = (&'a str, &'a str)>) -> Row {
     cells.into_iter().map(|(column, value)| (column.into(), value.into())).collect()
 }
@@ -15,15 +15,16 @@ pub(crate) fn cell<'a>(row: &'a Row, column: &str) -> &'a str {
     row.get(column).map_or("", |value| value)
 }
 
-/// What a column holds.
+/// The type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Text,
     Integer,
     Moment,
-    /// Written to, it appends to `sys_journal_field`; read, it is empty.
+    /// A journal column. Writing appends to `sys_journal_field`, and reading returns an empty
+    /// value.
     Journal,
-    /// The id of a row of this table.
+    /// A reference to a row of the named table.
     Reference(&'static str),
 }
 
@@ -43,10 +44,10 @@ impl Kind {
 pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) parent: Option<&'static str>,
-    /// Those of its parent among them.
+    /// The table's columns, including inherited ones.
     pub(crate) columns: BTreeMap<String, Kind>,
     pub(crate) rows: BTreeMap<Arc<str>, Arc<Row>>,
-    /// The index on `sys_updated_on` and `sys_id`, whose collation knows no case.
+    /// The case-insensitive index on `sys_updated_on` and `sys_id`.
     pub(crate) by_time: BTreeMap<(String, String), Arc<Row>>,
 }
 
@@ -80,7 +81,7 @@ fn index_key(row: &Row) -> (String, String) {
 /// The database view that joins `incident` (prefix `inc`) and `task_sla` (prefix `sla`).
 pub(crate) const VIEW: &str = "incident_sla";
 
-/// [`VIEW`]: an incident stands in it once for each of its agreements.
+/// Builds [`VIEW`], in which an incident appears once for each of its SLAs.
 pub(crate) fn view(incidents: &Table, agreements: &Table) -> Table {
     let mut view = Table::default().named(VIEW);
     for (prefix, table) in [("inc", incidents), ("sla", agreements)] {
@@ -99,7 +100,7 @@ pub(crate) fn view(incidents: &Table, agreements: &Table) -> Table {
     view
 }
 
-/// The tables of a new instance.
+/// Returns the tables of a new instance.
 pub(crate) fn shipped() -> Vec<Table> {
     use Kind::{Integer, Journal, Moment, Reference, Text};
     let log = Table::default().with(Text, "sys_id sys_created_by").with(Moment, "sys_created_on");

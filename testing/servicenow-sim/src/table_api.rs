@@ -1,4 +1,5 @@
-//! The paths below `/api/now`, and single rows: get, create, update, delete.
+//! Routing of the paths below `/api/now`, and the single-row operations: get, create, update and
+//! delete.
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -10,7 +11,7 @@ use crate::table::{Kind, Row, Table, VIEW, cell};
 use crate::wire::{Asked, Reply};
 
 impl Instance {
-    /// Answers a request of somebody who is logged in.
+    /// Routes an authenticated request.
     pub(crate) fn route(&mut self, asked: &Asked) -> Reply {
         let path = percent_decode_str(asked.path()).decode_utf8_lossy();
         let parts: Vec<_> = path.split('/').filter(|it| !matches!(*it, "" | "v1" | "v2")).collect();
@@ -52,7 +53,7 @@ impl Instance {
                 let cells = self.cells(&table, asked)?;
                 self.create(name, cells, asked)
             }
-            // A PUT clears nothing.
+            // A PUT does not clear the columns that it omits.
             ("PATCH" | "PUT", Some(id)) => {
                 let mut cells = self.cells(&table, asked)?;
                 cells.remove("sys_id");
@@ -112,7 +113,8 @@ impl Instance {
         }
     }
 
-    /// What a write may set. Unknown columns are dropped in silence, and of an array all but the first.
+    /// Returns the cells that a write may set. Unknown columns are silently dropped, and only the
+    /// first object of an array is used.
     pub(crate) fn cells(&self, table: &Table, asked: &Asked) -> Result<Row, Reply> {
         if !asked.header("content-type").starts_with("application/json") {
             return Err(Reply::failure(415, "Invalid content-type", ""));

@@ -1,4 +1,4 @@
-//! Requests and answers.
+//! The simulator's request and response types.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
 use serde_json::json;
 
-/// A request, taken apart.
+/// A request with its parsed query parameters.
 pub(crate) struct Asked {
     pub(crate) request: Request<Bytes>,
     pub(crate) parameters: BTreeMap<String, String>,
@@ -53,7 +53,7 @@ pub(crate) fn form(encoded: &[u8]) -> BTreeMap<String, String> {
     form_urlencoded::parse(encoded).into_owned().collect()
 }
 
-/// An answer.
+/// A response, before conversion to HTTP.
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(&'static str, String)>,

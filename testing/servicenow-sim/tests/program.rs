@@ -1,4 +1,5 @@
-//! The program that the demo runs. Cargo builds it for the tests only because this one is here.
+//! Tests the binary that the demo runs. Cargo builds the binary during tests only because this test
+//! exists.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

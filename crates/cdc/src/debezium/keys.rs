@@ -268,7 +268,7 @@ fn format_keys() -> Vec<ConfigKey> {
         /// With converters: how characters that Avro rejects are replaced in the names of schemas. avro: by
         /// _. avro_unicode: by _u and four hexadecimal digits.
         "schema.name.adjustment.mode": Choice(NAMES), Some(""), Low;
-        /// The same for the names of columns.
+        /// Like schema.name.adjustment.mode, for the names of columns.
         "field.name.adjustment.mode": Choice(NAMES), Some(""), Low;
         /// Whether changes have Debezium's four __debezium.context headers.
         "extended.headers.enabled": Boolean, Some("false"), Low;

@@ -23,7 +23,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Options {
     /// Whether `debezium.defaults` is on.
     pub has_defaults: bool,
-    /// How records reach the log.
+    /// The encoding path that records take to the log.
     pub path: RecordPath,
     /// Whether changes have the `__debezium.context` headers.
     pub has_context_headers: bool,

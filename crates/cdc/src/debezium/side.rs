@@ -100,7 +100,8 @@ impl Transaction {
         self.record("BEGIN", Value::Null, Value::Null)
     }
 
-    /// Returns those of the `END` record, or `None` if the transaction had no events.
+    /// Returns the key and the value of the `END` record, or `None` if the transaction had no
+    /// events.
     pub fn end(&self) -> Option<[SchemaAndValue; 2]> {
         let count = |count: u64| Value::Int64(count.cast_signed());
         let table = |(name, events): &(String, u64)| {

@@ -26,11 +26,11 @@ pub enum Action {
     Stop(Patterns),
     /// Pause the snapshots.
     Pause,
-    /// Resume them.
+    /// Resume the snapshots.
     Resume,
     /// Log this message.
     Log(String),
-    /// Nothing: Debezium's own watermarks, which a signal table may still hold.
+    /// No action. The signal is one of Debezium's watermarks, which a signal table may still hold.
     None,
 }
 
@@ -43,7 +43,8 @@ pub struct Signal {
     pub action: Result<Action, String>,
 }
 
-/// A misspelt member would select other rows than were meant.
+/// The `data` of a signal. Unknown members are rejected, because a misspelled one would select the
+/// wrong rows.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct Data {
@@ -52,7 +53,7 @@ struct Data {
     kind: String,
     additional_conditions: Vec<Condition>,
     additional_condition: Option<String>,
-    /// Chunks always follow the table's own key.
+    /// Ignored, because chunks always follow the table's own key.
     #[serde(rename = "surrogate-key")]
     _surrogate_key: Value,
 }
@@ -112,7 +113,7 @@ fn action(kind: &str, data: Value) -> Result<Action, String> {
     }
 }
 
-/// Names may be quoted, as in `"public"."My.Table"`.
+/// Compiles table patterns. Names may be quoted, as in `"public"."My.Table"`.
 fn tables(names: &[String]) -> Result<Patterns, String> {
     let names: Vec<String> = names.iter().map(|name| name.trim().replace('"', "")).collect();
     Patterns::new(&names, false).map_err(|error| format!("a data collection is invalid: {error}"))

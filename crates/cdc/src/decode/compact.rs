@@ -27,7 +27,7 @@ pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     input.0.is_empty().then_some(envelope)
 }
 
-/// The parser rejects a repeated member.
+/// Sets `slot`, or returns `None` if it is already set. The parser also rejects a repeated member.
 fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }

@@ -38,7 +38,7 @@ pub enum Operation {
     SnapshotBegin,
     /// The snapshot of a table is complete.
     SnapshotEnd,
-    /// A row was passed over because it could not be delivered (rule R5).
+    /// A row was skipped because it could not be delivered (rule R5).
     Gap,
 }
 
@@ -333,12 +333,14 @@ fn operation(op: &str) -> Option<Operation> {
     })
 }
 
-/// A converter writes every field of the envelope, with null for those that a row does not have.
+/// Deserializes null as false. A converter writes every field of the envelope, with null for those
+/// that a row does not have.
 fn false_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or(false))
 }
 
-/// Serde borrows a `Cow` only if it is the field's whole type.
+/// Deserializes an optional string without copying. Serde borrows a `Cow` only if it is the field's
+/// whole type.
 fn borrowed<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Cow<'de, str>>, D::Error> {

@@ -317,7 +317,8 @@ fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'
     Some(Datum::Text(iso.into()))
 }
 
-/// JSON has no number for NaN and the infinities, so they stay text.
+/// Converts text to a double. NaN and the infinities stay text, because JSON has no number for
+/// them.
 pub(super) fn double(text: Cow<'_, str>) -> Datum<'_> {
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Datum::Float64(number),

@@ -12,7 +12,7 @@ pub(super) struct Interval {
     years: i128,
     months: i128,
     days: i128,
-    /// Of hours, minutes and seconds together.
+    /// The hours, minutes and seconds, in microseconds.
     micros: i128,
 }
 
@@ -37,12 +37,12 @@ impl Interval {
         Some(interval)
     }
 
-    /// Its length in microseconds.
+    /// Returns the length in microseconds.
     pub(super) const fn micros(self) -> i128 {
         (self.years * 12 + self.months) * MONTH + self.days * DAY + self.micros
     }
 
-    /// ISO 8601, every part written out.
+    /// Formats the interval as ISO 8601, including the parts that are zero.
     pub(super) fn iso(self) -> String {
         let Self { years, months, days, micros } = self;
         let (sign, size) = (if micros < 0 { "-" } else { "" }, micros.abs());

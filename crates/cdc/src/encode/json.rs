@@ -21,7 +21,8 @@ pub struct JsonEncoder {
     scratch: Scratch,
     /// The members of `source` that are the same for the whole connector.
     source_head: String,
-    /// Where each column's member is in the before image; empty if the image lacks the column.
+    /// The byte range of each column's member in the before image; empty if the image lacks the
+    /// column.
     before: Vec<Range<usize>>,
 }
 
@@ -225,7 +226,8 @@ impl Encoder for JsonEncoder {
 }
 
 impl Format {
-    /// Debezium's forms are escaped as Kafka Connect's converter escapes them.
+    /// Returns a JSON writer. Under value modes it escapes strings as Kafka Connect's converter
+    /// does.
     fn writer(&self) -> Json {
         if self.modes.is_some() { Json::java() } else { Json::default() }
     }

@@ -25,10 +25,10 @@ pub enum DecimalMode {
 /// `time.precision.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TimeMode {
-    /// Milliseconds, microseconds or nanoseconds, as the column's precision asks for.
+    /// Milliseconds, microseconds or nanoseconds, depending on the column's precision.
     #[default]
     Adaptive,
-    /// The same, but times of day are microseconds.
+    /// Like `Adaptive`, but times of day are always microseconds.
     AdaptiveMicros,
     /// Connect's own types: milliseconds.
     Connect,
@@ -48,7 +48,7 @@ pub enum BinaryMode {
     Bytes,
     /// A base64 text.
     Base64,
-    /// The same in the alphabet for URLs.
+    /// Base64 text in the URL-safe alphabet.
     Base64Url,
     /// Hexadecimal digits.
     Hex,
@@ -72,7 +72,7 @@ pub enum NameMode {
     None,
     /// A character that Avro rejects becomes `_`.
     Avro,
-    /// Such a character, and `_`, becomes `_u` and four hexadecimal digits.
+    /// A character that Avro rejects, and `_`, becomes `_u` and four hexadecimal digits.
     AvroUnicode,
 }
 
@@ -138,7 +138,8 @@ pub struct ValueModes {
     pub value_schema: bool,
 }
 
-/// What a pipeline that is taken over has to state, each with Debezium's or Connect's default.
+/// The keys that a pipeline taken over from Debezium must set, each with Debezium's or Connect's
+/// default.
 const STATED: [(&str, &str); 5] = [
     ("key.converter", JSON_CONVERTER),
     ("value.converter", JSON_CONVERTER),
@@ -147,7 +148,8 @@ const STATED: [(&str, &str); 5] = [
     ("binary.handling.mode", "bytes"),
 ];
 
-/// The modes that say what a value is without converters: the source's text.
+/// The only value that each mode key accepts without converters, where values are the source's
+/// text.
 const TEXT: [(&str, &str); 6] = [
     ("schema.name.adjustment.mode", "none"),
     ("field.name.adjustment.mode", "none"),

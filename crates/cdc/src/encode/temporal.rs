@@ -3,13 +3,13 @@
 /// Microseconds of a day.
 pub(super) const DAY: i128 = 86_400_000_000;
 
-/// What the JDBC driver makes of `infinity` and `-infinity` (`PGStatement.DATE_POSITIVE_INFINITY`),
-/// taken for microseconds as Debezium does.
+/// The JDBC driver's value for `infinity` (`PGStatement.DATE_POSITIVE_INFINITY`), interpreted as
+/// microseconds as in Debezium.
 const INFINITY: i128 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i128 = -9_223_372_036_832_400_000;
 
-/// Microseconds since 1970 of a timestamp: `2024-02-29 13:14:15.123456`, `… BC`, an infinity. An
-/// offset such as `+00` is taken off.
+/// Parses a timestamp such as `2024-02-29 13:14:15.123456`, a BC timestamp or an infinity into
+/// microseconds since 1970. A UTC offset such as `+00` is subtracted.
 pub(super) fn timestamp(text: &str) -> Option<i128> {
     match text {
         "infinity" => return Some(INFINITY),
@@ -22,7 +22,8 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
     Some(date(&format!("{day}{bc}"))? * DAY + micros - offset)
 }
 
-/// Days since 1970 of a date: `2024-02-29`, `0044-03-15 BC`; none for the infinities.
+/// Parses a date such as `2024-02-29` or `0044-03-15 BC` into days since 1970. Returns `None` for
+/// the infinities.
 pub(super) fn date(text: &str) -> Option<i128> {
     let (text, bc) = text.strip_suffix(" BC").map_or((text, false), |rest| (rest, true));
     let mut fields = text.splitn(3, '-').map(str::parse::<i128>);
@@ -32,7 +33,7 @@ pub(super) fn date(text: &str) -> Option<i128> {
     ((1..=12).contains(&month) && (1..=31).contains(&day)).then(|| days(year, month, day))
 }
 
-/// Microseconds of a time of day: `13:14:15.123456`, `24:00:00`.
+/// Parses a time of day such as `13:14:15.123456` or `24:00:00` into microseconds.
 pub(super) fn time(text: &str) -> Option<i128> {
     let mut fields = text.splitn(3, ':');
     let mut next = || fields.next()?.parse::<u32>().ok().map(i128::from);
@@ -41,7 +42,7 @@ pub(super) fn time(text: &str) -> Option<i128> {
     Some((hours * 60 + minutes) * 60_000_000 + micros)
 }
 
-/// Microseconds of `15.123456`.
+/// Parses seconds such as `15.123456` into microseconds.
 pub(super) fn seconds(text: &str) -> Option<i128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let micros: i128 = format!("{fraction:0<6}").get(..6)?.parse().ok()?;
@@ -55,8 +56,8 @@ pub(super) fn nanos(text: &str) -> i128 {
     digits.take(3).fold(0, |nanos, digit| nanos * 10 + i128::from(digit - b'0'))
 }
 
-/// Microseconds of a time of day and of its offset from UTC, `10:00:00+05:30`; without an offset
-/// it is UTC.
+/// Parses a time such as `10:00:00+05:30` into the time of day and the UTC offset, both in
+/// microseconds. The default offset is 0.
 pub(super) fn zoned_time(text: &str) -> Option<(i128, i128)> {
     let Some(at) = text.find(['+', '-']) else { return Some((time(text)?, 0)) };
     let (clock, zone) = text.split_at(at);
@@ -68,7 +69,7 @@ pub(super) fn zoned_time(text: &str) -> Option<(i128, i128)> {
     Some((time(clock)?, sign * offset * 1_000_000))
 }
 
-/// A date in ISO 8601, as Java writes it.
+/// Formats days since 1970 as an ISO 8601 date, as Java does.
 pub(super) fn iso_date(days: i128) -> String {
     let (year, month, day) = civil(days);
     let year = match year {
@@ -79,7 +80,7 @@ pub(super) fn iso_date(days: i128) -> String {
     format!("{year}-{month:02}-{day:02}")
 }
 
-/// A time of day in ISO 8601; with `digits` behind the point, or as many as it has.
+/// Formats a time of day as ISO 8601, with `digits` fraction digits or else without trailing zeros.
 pub(super) fn iso_time(micros: i128, digits: Option<usize>) -> String {
     let micros = micros.rem_euclid(DAY);
     let (whole, fraction) = (micros / 1_000_000, micros % 1_000_000);
@@ -92,12 +93,12 @@ pub(super) fn iso_time(micros: i128, digits: Option<usize>) -> String {
     format!("{:02}:{:02}:{:02}{point}{fraction}", whole / 3600, whole / 60 % 60, whole % 60)
 }
 
-/// A timestamp in ISO 8601, UTC.
+/// Formats microseconds since 1970 as an ISO 8601 timestamp in UTC.
 pub(super) fn iso_timestamp(micros: i128, digits: Option<usize>) -> String {
     format!("{}T{}Z", iso_date(micros.div_euclid(DAY)), iso_time(micros, digits))
 }
 
-/// Days since 1970 in the Gregorian calendar, whatever the year (Hinnant, "chrono-compatible
+/// Returns the days since 1970 in the proleptic Gregorian calendar (Hinnant, "chrono-compatible
 /// low-level date algorithms").
 fn days(year: i128, month: i128, day: i128) -> i128 {
     let year = if month <= 2 { year - 1 } else { year };
@@ -107,7 +108,7 @@ fn days(year: i128, month: i128, day: i128) -> i128 {
     era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
-/// Year, month and day of a day since 1970: the inverse of [`days`].
+/// Converts days since 1970 to year, month and day. It is the inverse of [`days`].
 fn civil(days: i128) -> (i128, i128, i128) {
     let days = days + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));

@@ -11,7 +11,7 @@ use crate::encode::Encoder;
 pub use records::{RecordFactory, description_record, plain_record};
 pub use topics::{TopicError, TopicRegistry, TopicRule};
 
-/// How changes are spread over topics.
+/// The distribution of changes over topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {
     /// All tables share one partition, in commit order.
@@ -26,7 +26,7 @@ pub enum Route {
 /// The key and value of one record.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Message<T> {
-    /// `None` if the row has no key, or the change has no row.
+    /// The record key. `None` if the row has no key, or the change has no row.
     pub key: Option<T>,
     /// `None` in a tombstone.
     pub value: Option<T>,

@@ -20,7 +20,7 @@ use crate::encode::{Format, JsonEncoder, ValuesEncoder};
 pub struct RecordFactory {
     /// The encoder of the direct path.
     pub encoder: JsonEncoder,
-    /// How changes are spread over topics.
+    /// The distribution of changes over topics.
     pub route: Route,
     /// The generation of this run (rule P4).
     pub generation: Generation,

@@ -17,7 +17,7 @@ pub enum TopicRule {
     Template,
 }
 
-/// Why a table cannot have its topic.
+/// The reason that a table cannot use its topic name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the topic of {table} would be {topic:?}, {reason}")]
 pub struct TopicError {

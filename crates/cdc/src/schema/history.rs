@@ -1,34 +1,34 @@
 //! Assigns versions to table definitions, for sources whose log carries the columns (rule R4).
 //!
-//! The same history must give the same versions however often it is read, because a version
-//! that begins inside a transaction is an event of its own and counts.
+//! Reading the same history again must yield the same versions. A version that begins inside a
+//! transaction is an event, so it affects the event indexes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription};
 
-/// A point of the history: position text and event index.
+/// A point in the source's history: the position text and the event index.
 type At<'a> = (&'a str, u64);
 
 /// A table's columns, as the source observed them.
 #[derive(Clone, Debug)]
 pub struct ObservedColumns {
-    /// In the table's order.
+    /// The columns, in the table's order.
     pub columns: Vec<Column>,
-    /// Whether the key flags come from the history itself. Flags that were looked up in the
-    /// catalog of today shape a new version but never make one.
+    /// Whether the key flags come from the source's log. Flags from the current catalog are used in
+    /// a new version, but never cause one.
     pub keys_certain: bool,
-    /// Whether it is known which columns may be null; the stream does not tell.
+    /// Whether the columns' nullability is known. The stream does not report it.
     pub nulls_certain: bool,
 }
 
 /// The description that applies at a point.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// The description.
+    /// The table version.
     pub description: Arc<TableDescription>,
-    /// Whether it is new and has to be stored.
+    /// Whether the description is new and must be stored.
     pub fresh: bool,
     /// The previous description, if this one begins here.
     pub before: Option<Arc<TableDescription>>,
@@ -50,7 +50,7 @@ impl SchemaHistory {
         tables
     }
 
-    /// Whether any version of this table is stored.
+    /// Returns true if any version of this table is stored.
     pub fn knows(&self, table: &str) -> bool {
         self.versions.contains_key(table)
     }
@@ -81,7 +81,7 @@ impl SchemaHistory {
         Resolved { description, fresh: true, before }
     }
 
-    /// The newest version that begins below `at`.
+    /// Returns the newest version that begins before `at`.
     fn in_force(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
         let below = self.of(table).iter().filter(|known| begins(known) < at);
         below.max_by_key(|known| (begins(known), known.version)).cloned()
@@ -136,7 +136,7 @@ fn fits(known: &TableDescription, seen: &ObservedColumns) -> bool {
     known.columns.len() == seen.columns.len() && known.columns.iter().zip(&seen.columns).all(same)
 }
 
-/// What is known of columns that may be null stays known.
+/// Copies the nullability of existing columns from the previous version.
 fn carried(mut columns: Vec<Column>, before: Option<&TableDescription>) -> Vec<Column> {
     for column in &mut columns {
         let known = before.and_then(|known| known.columns.iter().find(|k| k.name == column.name));

@@ -28,7 +28,7 @@ pub enum LogicalType {
     Int64,
     /// `1.5e3`, `NaN`, `Infinity` or `-Infinity`.
     Float32,
-    /// As [`Float32`](Self::Float32).
+    /// A double-precision number, in the same notation as [`Float32`](Self::Float32).
     Float64,
     /// `-1.50`, with exactly `scale` fractional digits.
     Decimal { precision: i32, scale: i32 },
@@ -117,7 +117,7 @@ impl ColumnSchema {
     }
 }
 
-/// What a record's key is made of.
+/// The contents of a record's key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Key {
     /// The columns at these indexes, in this order.
@@ -139,7 +139,7 @@ pub struct TableSchema {
     pub(crate) key: Key,
     /// Whether the envelope's `source` has the layout of Debezium's binary log connectors.
     pub(crate) is_binlog: bool,
-    /// Each encoder prepares what it needs at the table's first change.
+    /// The JSON encoder's layout, cached at the table's first change.
     pub(crate) json: OnceLock<JsonLayout>,
     pub(crate) connect: OnceLock<ConnectSchemas>,
 }
@@ -151,7 +151,7 @@ pub(crate) struct JsonLayout {
     pub(crate) members: Vec<String>,
     /// The members of `source` before and after `sequence`.
     pub(crate) source: [String; 2],
-    /// `{"schema":…,"payload":` for keys and for values, or empty where schemas are off.
+    /// `{"schema":…,"payload":` for keys and for values, or empty if schemas are disabled.
     pub(crate) prefixes: [String; 2],
 }
 

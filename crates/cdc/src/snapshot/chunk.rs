@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Progress;
 use crate::change::SnapshotMark;
 
-/// A chunk ends at this size, however few rows it has.
+/// Size in bytes at which a chunk ends, however few rows it has.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Rows `R` of one table, read as of the point `P`. `C` is what the source needs to deliver them.
@@ -16,7 +16,7 @@ pub struct Chunk<P, C, R> {
     pub table: String,
     /// The first point whose commits the chunk does not contain.
     pub until: P,
-    /// The source's own notes, such as the table's version.
+    /// Source-specific data, such as the table's version.
     pub context: C,
     /// The names of the columns that order the rows; empty for the order of row ids.
     pub order: Vec<String>,
@@ -26,7 +26,7 @@ pub struct Chunk<P, C, R> {
     pub condition: Option<String>,
     /// Whether the table ends with this chunk.
     pub is_last: bool,
-    /// Each row with its frontier.
+    /// The rows, each with its frontier: the sort key after which the read would resume.
     pub(super) rows: Vec<(R, Vec<String>)>,
     pub(super) max_rows: usize,
     pub(super) bytes: usize,
@@ -35,9 +35,9 @@ pub struct Chunk<P, C, R> {
 /// The side of a table's rows that a mark is on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotEdge {
-    /// Before the rows. It voids the rows of earlier snapshots.
+    /// The mark before a table's rows. Consumers discard the rows of earlier snapshots.
     Begin,
-    /// After the rows.
+    /// The mark after a table's rows.
     End,
 }
 

@@ -1,15 +1,16 @@
-//! A condition in SQL that somebody has written, before it is put between parentheses.
+//! Validates a user's SQL condition before it is put between parentheses.
 
-/// Longest condition, bytes: that of a signal stands in every offset while its snapshot runs.
+/// The maximum length of a condition, in bytes. A signal's condition is stored in every offset
+/// while its snapshot runs.
 const LONGEST: usize = 4_000;
 
-/// Whether a condition stays inside of its parentheses. What it means is for the database to say.
+/// Checks that a condition cannot escape its parentheses. The database checks its meaning.
 ///
-/// It knows only standard SQL quoting: no backslash escapes, backticks or `#` comments. A source whose
-/// database has those must extend it.
+/// Only standard SQL quoting is recognised: no backslash escapes, backticks or `#` comments. A
+/// source whose database has those must extend the check.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of the problem.
 pub fn check_condition(condition: &str) -> Result<(), &'static str> {
     if condition.trim().is_empty() || condition.len() > LONGEST {
         return Err("is empty or longer than 4000 bytes");

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use super::{Chunk, Progress, SnapshotSettings};
 
-/// Chunks are not halved below this many rows.
+/// Minimum number of rows to which a chunk is reduced by halving.
 const MIN_CHUNK_ROWS: usize = 1_000;
 
-/// What follows a failed read.
+/// The next step after a failed read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retry {
     /// Read a smaller chunk.
@@ -21,7 +21,7 @@ pub enum Retry {
 /// The snapshot state of one source task. See [`Chunk`] for the type parameters.
 #[derive(Debug)]
 pub struct SnapshotEngine<P, C, R> {
-    /// The progress of what has been delivered. The source stores it after every change to it.
+    /// The progress of the delivered rows. The source stores it after every change.
     pub progress: Progress,
     settings: SnapshotSettings,
     /// Chunks that wait for the log reader to reach their point.

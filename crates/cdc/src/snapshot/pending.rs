@@ -1,4 +1,4 @@
-//! Tables that wait for their snapshot: the field `snapshot_pending` of the offset.
+//! The offset field `snapshot_pending`, which lists the tables that wait for a snapshot.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,15 @@ use std::collections::BTreeSet;
 pub struct Pending(pub BTreeSet<String>);
 
 impl Pending {
-    /// Reads the field: names with commas between them, or a JSON array.
+    /// Parses the field, which is a comma-separated list or a JSON array.
     pub fn read(field: Option<&str>) -> Self {
         let text = field.unwrap_or_default();
         let listed = text.split(',').map(str::trim).filter(|name| !name.is_empty());
         Self(serde_json::from_str(text).unwrap_or_else(|_| listed.map(str::to_owned).collect()))
     }
 
-    /// The field; an array only where commas would not give the names back.
+    /// Formats the field, or returns `None` if there are no names. A JSON array is used only if a
+    /// comma-separated list would not round-trip.
     pub fn write(&self) -> Option<String> {
         let listed = Vec::from_iter(self.0.iter().map(String::as_str)).join(",");
         match Self::read(Some(&listed)) == *self {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The version of the block that is written, and the only one that is read.
+/// The format version of the stored progress. No other version is accepted.
 const VERSION: u64 = 1;
 
 /// The progress of a snapshot, by table name.
@@ -13,17 +13,18 @@ pub struct Progress {
     v: u64,
     #[serde(default)]
     complete: bool,
-    /// Records of all snapshots so far, by which each has an identity of its own (rule P4).
+    /// The number of records of all snapshots so far, which gives each record a unique identity
+    /// (rule P4).
     #[serde(default)]
     pub(super) records: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     paused: bool,
-    /// The tables that were asked for; all that are captured without it.
+    /// The requested tables; `None` means all captured tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     scope: Option<Vec<String>>,
     #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
-    /// Those that were begun.
+    /// The progress of each table that was started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     tables: BTreeMap<String, TableProgress>,
     /// The id of the request that is being read.
@@ -41,7 +42,7 @@ pub struct QueuedSnapshot {
     pub id: String,
     /// The tables to read.
     pub tables: Vec<String>,
-    /// The SQL condition that their rows must meet.
+    /// The SQL condition that rows must meet to be included in the snapshot.
     #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
 }
@@ -50,16 +51,16 @@ pub struct QueuedSnapshot {
 #[serde(default)]
 struct TableProgress {
     done: bool,
-    /// Columns in whose order it is read; none for that of ROWIDs. A frontier of another order, or of a
-    /// connector that names none, says nothing here.
+    /// The columns that order the read; empty for ROWID order. The frontier is ignored if the order
+    /// differs or was not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     by: Option<Vec<String>>,
-    /// Where the last row that was delivered stands in that order.
+    /// The values of the `by` columns in the last delivered row.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     frontier: Vec<String>,
 }
 
-/// None runs.
+/// By default, no snapshot is running.
 impl Default for Progress {
     fn default() -> Self {
         Self {
@@ -93,13 +94,13 @@ impl Progress {
         }
     }
 
-    /// The block as JSON text.
+    /// Serializes the progress as JSON.
     pub fn write(&self) -> String {
-        // Texts, numbers and maps by text always serialise.
+        // Strings, numbers and maps with string keys always serialise.
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// In a sentence for an operator; none where nothing is left to do.
+    /// Describes the progress to an operator. Returns `None` if no snapshot is running.
     pub fn explain(&self) -> Option<String> {
         let (done, begun): (Vec<_>, Vec<_>) = self.tables.iter().partition(|(_, it)| it.done);
         let of = self.scope.as_ref().map_or("all tables".to_owned(), |scope| scope.join(", "));
@@ -110,7 +111,7 @@ impl Progress {
             .then(|| format!("A snapshot of {of} {state}: {done} tables are complete{at}."))
     }
 
-    /// Whether there is more to read.
+    /// Returns true if a snapshot is unfinished.
     pub const fn is_running(&self) -> bool {
         !self.complete
     }
@@ -119,22 +120,22 @@ impl Progress {
         self.paused
     }
 
-    /// Whether it is of some tables, and not the first one of all.
+    /// Returns true if the snapshot covers only selected tables, unlike the first snapshot.
     pub const fn is_scoped(&self) -> bool {
         self.scope.is_some()
     }
 
-    /// The condition that it was asked for with.
+    /// Returns the SQL condition of the snapshot request.
     pub fn condition(&self) -> Option<&str> {
         self.condition.as_deref()
     }
 
-    /// Whether no table has a row delivered, or is done.
+    /// Returns true if no row was delivered and no table is complete.
     pub(super) fn is_untouched(&self) -> bool {
         self.tables.values().all(|progress| !progress.done && progress.frontier.is_empty())
     }
 
-    /// Whether rows of a table are still to be read.
+    /// Returns true if rows of `table` remain to be read.
     pub fn wants(&self, table: &str) -> bool {
         self.is_running()
             && self.scope.as_ref().is_none_or(|scope| scope.iter().any(|name| name == table))
@@ -186,7 +187,7 @@ impl Progress {
         self.paused = is_paused;
     }
 
-    /// A table is delivered up to a row.
+    /// Records that `table` was delivered up to the row `frontier`.
     pub(super) fn reach(&mut self, table: &str, order: &[String], frontier: &[String]) {
         let (by, frontier) = (Some(order.to_vec()), frontier.to_vec());
         self.tables.insert(table.to_owned(), TableProgress { done: false, by, frontier });
@@ -196,7 +197,7 @@ impl Progress {
         self.tables.insert(table.to_owned(), TableProgress { done: true, ..Default::default() });
     }
 
-    /// A table has another name, under which it is read from its beginning if it was still wanted.
+    /// Follows a table rename. An unfinished table is read from the beginning under its new name.
     pub(super) fn rename(&mut self, from: &str, to: &str) {
         let is_wanted = self.wants(from);
         self.tables.retain(|name, _| name != from && name != to);
@@ -206,7 +207,7 @@ impl Progress {
         }
     }
 
-    /// Rows of a table may have other ROWIDs now: if it is being read by those, it begins again.
+    /// Restarts a table that is being read in ROWID order, because its ROWIDs may have changed.
     pub(super) fn forget_row_ids(&mut self, table: &str) {
         if self.frontier(table, &[]).is_some() {
             self.tables.remove(table);

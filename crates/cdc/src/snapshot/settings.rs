@@ -1,8 +1,8 @@
-//! When and how tables are read.
+//! The snapshot settings of a source.
 
 use std::collections::BTreeMap;
 
-/// When tables are read without a signal.
+/// The occasions on which tables are read without a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotMode {
     /// At the first start, and when a table that may have rows becomes captured.
@@ -13,16 +13,16 @@ pub enum SnapshotMode {
     OnSignal,
 }
 
-/// How tables are read.
+/// The snapshot mode, chunking and filters of a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotSettings {
-    /// When tables are read without a signal.
+    /// The occasions on which tables are read without a signal.
     pub mode: SnapshotMode,
-    /// The most rows in a chunk.
+    /// The maximum number of rows in a chunk.
     pub chunk_rows: usize,
-    /// How often a chunk is retried after an error.
+    /// The number of retries of a chunk after an error.
     pub retries: u32,
-    /// The most chunks that wait for the log reader.
+    /// The maximum number of chunks that wait for the log reader.
     pub held_chunks: usize,
     /// Tables that are read before the others, in this order.
     pub first_tables: Vec<String>,

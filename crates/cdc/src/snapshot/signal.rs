@@ -1,10 +1,10 @@
-//! Signals: what an operator asks of a running source, by a record in its topic of signals.
+//! Signals: an operator's requests to a running source, sent as records in its signals topic.
 
 use serde::Deserialize;
 
 use super::check_condition;
 
-/// Longest signal, bytes.
+/// The maximum size of a signal, in bytes.
 const LONGEST: usize = 1 << 20;
 
 /// The action that a signal requests.
@@ -19,19 +19,19 @@ pub enum Request {
     LogState,
 }
 
-/// Why a signal is not followed.
+/// The reason that a signal is not executed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// Not now.
+    /// The source cannot execute the signal now.
     Rejected(String),
-    /// There is no signal of its type.
+    /// The signal's type is unknown.
     Unknown(String),
-    /// It cannot be followed as it is written.
+    /// The signal is malformed.
     Invalid(String),
 }
 
 impl Refusal {
-    /// Its outcome and its message in the answer.
+    /// Returns the outcome and the message for the response to the signal.
     pub fn outcome_and_message(self) -> (&'static str, String) {
         match self {
             Self::Rejected(why) => ("rejected", why),
@@ -41,14 +41,14 @@ impl Refusal {
     }
 }
 
-/// A signal.
+/// A parsed record of the signals topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signal {
-    /// What its sender calls it, for the answer.
+    /// The sender's ID for the signal, which the response repeats.
     pub id: String,
-    /// Its type as it is written.
+    /// The signal's `type`, verbatim.
     pub kind: String,
-    /// The request, or why it cannot be followed.
+    /// The request, or the reason that it cannot be executed.
     pub request: Result<Request, Refusal>,
 }
 
@@ -61,13 +61,14 @@ struct Written {
     data: Option<Data>,
 }
 
-/// A member that is misspelt would make it another snapshot than was meant.
+/// The `data` of a signal. Unknown members are rejected, because a misspelled one would change what
+/// is read.
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
 struct Data {
     tables: Vec<String>,
     predicate: Option<String>,
-    /// For whoever reads the topic.
+    /// A free-text note for readers of the topic. The source ignores it.
     #[serde(rename = "reason")]
     _reason: serde::de::IgnoredAny,
 }

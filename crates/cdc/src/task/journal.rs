@@ -21,14 +21,15 @@ pub trait Entry: Serialize + DeserializeOwned {
     fn id(&self) -> (Self::Id, bool);
 }
 
-/// Says which records an offset covers.
+/// Identifies the records that an offset covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mark {
-    /// A random number. Records of another epoch are void.
+    /// A random number. Records of another epoch are ignored.
     pub epoch: u64,
-    /// The last record that counts.
+    /// The sequence number of the last covered record.
     pub sequence: u64,
-    /// The number of entries that those records leave, which reveals a lost record.
+    /// The number of entries after applying the records up to this mark. A mismatch reveals a lost
+    /// record.
     pub entries: usize,
 }
 
@@ -112,8 +113,9 @@ impl<I: Eq + Hash> Journal<I> {
         (key(self.sequence), serde_json::to_vec(&value).unwrap_or_default().into())
     }
 
-    /// Returns the keys that may get tombstones now that the records up to `stored` count. They must
-    /// be written before any new record, whose key may be one of them.
+    /// Returns the keys that may get tombstones now that a stored offset covers the records up to
+    /// `stored`. The tombstones must be written before any new record, which may reuse one of the
+    /// keys.
     pub fn take_obsolete(&mut self, stored: u64) -> impl Iterator<Item = Bytes> {
         let next = move || self.obsolete.pop_front_if(|(after, _)| *after <= stored);
         std::iter::from_fn(next).map(|(_, number)| key(number))

@@ -47,7 +47,8 @@ impl Signals {
         let work = Background::spawn(async move {
             loop {
                 let mut found = Vec::new();
-                // If the log is away, the task's writes fail too. Otherwise the next read catches up.
+                // If the log is unavailable, the task's writes fail too. Otherwise the next read
+                // catches up.
                 let _ = store.read_back(&topic, next, &mut |record| found.push(record)).await;
                 for record in found {
                     next = record.offset + 1;

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 
 use crate::settings::signals_topic;
 
-/// The arguments of the order `snapshot`.
+/// The arguments of the operator action `snapshot`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Arguments {
     /// The tables, as the operator named them.
     pub tables: Vec<String>,
-    /// The SQL condition that their rows must meet.
+    /// The SQL condition that rows must meet to be included in the snapshot.
     #[serde(rename = "where")]
     pub condition: Option<String>,
 }
@@ -44,14 +44,15 @@ impl Arguments {
         Ok(arguments)
     }
 
-    /// Returns the plan for a request of the tables with these full names.
+    /// Returns the operator action's outcome: a signal that requests a snapshot of `tables`, given
+    /// by full name.
     pub fn outcome(&self, prefix: &str, tables: &[String]) -> Outcome {
         let data = json!({ "tables": tables, "predicate": self.condition });
         signal(prefix, json!({ "type": "snapshot", "data": data }), json!({ "tables": tables }))
     }
 }
 
-/// Returns the plan of the order `snapshot-cancel`.
+/// Returns the plan of the operator action `snapshot-cancel`.
 pub fn cancellation(prefix: &str) -> Outcome {
     signal(prefix, json!({ "type": "snapshot-stop" }), json!({}))
 }
@@ -99,7 +100,7 @@ pub fn table_named<T>(
     found.pop().map(|it| it.2).ok_or_else(missing)
 }
 
-/// Returns the error for a request that cannot be followed.
+/// Returns the error for an invalid request.
 pub fn invalid(what: impl Into<String>, remedy: impl Into<String>) -> ConnectorError {
     ConnectorError::stop("REQUEST_INVALID", ErrorKind::Configuration, what, remedy)
 }

@@ -15,10 +15,11 @@ use tokio::sync::mpsc;
 use crate::route::TopicRegistry;
 use crate::schema::TableSchema;
 
-/// The memory for the keys of one pass. A larger topic is read in several, each for a share of keys.
+/// Memory limit for the keys of one pass over a topic. A larger topic is read in several passes,
+/// each for a share of the keys.
 const PASS_BYTES: usize = 64 << 20;
 
-/// The keys that are passed on at a time.
+/// Maximum number of keys in one batch.
 const BATCH: usize = 1_000;
 
 /// Keys with their partitions, or `None` after the last.
@@ -65,7 +66,8 @@ impl Search {
         let _ = found.send(Ok(None)).await;
     }
 
-    /// Returns `None` if the share's keys do not fit into memory.
+    /// Reads the topic once, and returns the vanished keys of one share. Returns `None` if the
+    /// share's keys do not fit into memory.
     async fn pass(
         &self,
         store: &dyn TaskStore,

@@ -126,7 +126,8 @@ fn row(columns: &[Column], image: usize, has_schema: bool) -> Vec<Cell<'_>> {
     cells.collect()
 }
 
-/// Databases leave out only long values; Debezium's modes have a substitute for every type.
+/// Returns true if the test may mark a cell as unchanged. Databases omit only long values, but
+/// Debezium's modes have a substitute for every type.
 fn can_be_unchanged(kind: &T, has_modes: bool) -> bool {
     has_modes || matches!(kind, T::Text | T::Binary | T::Json | T::VariableDecimal)
 }

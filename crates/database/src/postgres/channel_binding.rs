@@ -1,11 +1,11 @@
-//! What a login under TLS is bound to: `tls-server-end-point` of RFC 5929, the hash of the
-//! server's certificate, so that a login cannot be handed on by somebody in between.
+//! SCRAM channel binding by `tls-server-end-point` (RFC 5929). It binds the login to a hash of the
+//! server's certificate, so that a man in the middle cannot relay the login.
 
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
-/// Hashes a certificate (DER) with the hash of its own signature; MD5 and SHA-1 count as SHA-256.
-/// None where the standard defines nothing (Ed25519, RSASSA-PSS), as in libpq: SCRAM then goes on
-/// without.
+/// Hashes a DER certificate with the hash function of its signature; SHA-256 replaces MD5 and
+/// SHA-1. Returns `None` if the standard defines no hash (Ed25519, RSASSA-PSS), as in libpq. SCRAM
+/// then continues without channel binding.
 pub(crate) fn server_end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     match signature_oid(certificate)? {
         // PKCS #1: md5, sha1, sha256, sha384, sha512 with RSA (RFC 8017, appendix C)
@@ -38,7 +38,8 @@ fn signature_oid(certificate: &[u8]) -> Option<&[u8]> {
     Some(element(algorithm, OID)?.0)
 }
 
-/// The content of the DER element that `bytes` begin with, and what is behind it.
+/// Splits `bytes` into the content of the first DER element and the rest. Returns `None` if the
+/// element is malformed or has another tag.
 fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[found, first], rest) = bytes.split_first_chunk()?;
     if found != tag {
@@ -61,7 +62,7 @@ mod tests {
 
     use super::*;
 
-    /// A certificate with this signature algorithm and nothing else of use.
+    /// Returns a dummy certificate with this signature algorithm.
     fn certificate(oid: &[u8]) -> Vec<u8> {
         let wrap = |tag: u8, parts: &[&[u8]]| {
             let content = parts.concat();

@@ -6,13 +6,13 @@ use highwater_connector::{ConnectorError, ErrorKind};
 pub mod code {
     /// The server cannot be reached, or the connection broke.
     pub const CONNECTION: &str = "PG_CONNECTION";
-    /// The server does not speak TLS.
+    /// The server does not support TLS.
     pub const TLS_UNAVAILABLE: &str = "PG_TLS_UNAVAILABLE";
     /// The server's certificate is not accepted.
     pub const TLS_CERTIFICATE: &str = "PG_TLS_CERTIFICATE";
-    /// The server does not accept our certificate.
+    /// The server rejects the client certificate.
     pub const TLS_CLIENT: &str = "PG_TLS_CLIENT_CERTIFICATE";
-    /// No TLS connection can be agreed on.
+    /// The TLS handshake failed.
     pub const TLS_HANDSHAKE: &str = "PG_TLS_HANDSHAKE";
     /// A certificate or key file cannot be used.
     pub const TLS_FILES: &str = "PG_TLS_FILES";

@@ -22,11 +22,11 @@ pub struct Login {
     pub password: String,
     /// Database.
     pub database: String,
-    /// Bound of making a connection.
+    /// The timeout for establishing a connection.
     pub connect_timeout: Duration,
-    /// How long the server may be silent while it owes an answer.
+    /// The maximum time that the server may be silent while a response is pending.
     pub answer_timeout: Duration,
-    /// See [`Tls`].
+    /// The TLS mode and files.
     pub tls: Tls,
 }
 

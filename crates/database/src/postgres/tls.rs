@@ -1,8 +1,8 @@
-//! TLS as libpq means it: what is promised in each mode, and what is checked of the server.
+//! TLS with the semantics of libpq's `sslmode`.
 //!
-//! `prefer` and `require` encrypt and check nothing of the server, unless a root certificate is
-//! named: `require` then means `verify-ca`, as in libpq. Files are read at each connection, so
-//! that a renewed certificate is used without a restart.
+//! `prefer` and `require` encrypt without verifying the server. If a root certificate is set,
+//! `require` means `verify-ca`, as in libpq. Files are read for each connection, so that a renewed
+//! certificate is used without a restart.
 
 use std::path::Path;
 
@@ -13,24 +13,24 @@ use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
 use super::code;
 
-/// What is promised of a connection.
+/// The encryption and server verification that a connection requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SslMode {
     /// No TLS.
     #[default]
     Disable,
-    /// TLS where the server speaks it.
+    /// TLS if the server supports it.
     Prefer,
-    /// TLS, whoever the server is.
+    /// TLS without verifying the server, unless a root certificate is set.
     Require,
-    /// TLS with a server whose certificate the root certificates vouch for.
+    /// TLS with a server certificate that chains to one of the root certificates.
     VerifyCa,
-    /// The same, and the certificate names the host that was asked for.
+    /// Like `VerifyCa`, and the certificate must also name the host.
     VerifyFull,
 }
 
 impl SslMode {
-    /// The names that `database.sslmode` takes, weakest first.
+    /// The values of `database.sslmode`, weakest first.
     pub const NAMES: [&'static str; 5] =
         ["disable", "prefer", "require", "verify-ca", "verify-full"];
 
@@ -45,27 +45,27 @@ impl SslMode {
         }
     }
 
-    /// Whether a connection without TLS is out of the question.
+    /// Returns true if the mode forbids unencrypted connections.
     pub const fn insists(self) -> bool {
         !matches!(self, Self::Disable | Self::Prefer)
     }
 }
 
-/// The mode and the files that it names; empty where none is named.
+/// The TLS mode and the paths of its files. An unset path is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tls {
-    /// See [`SslMode`].
+    /// The value of `database.sslmode`.
     pub mode: SslMode,
     /// Root certificates, PEM.
     pub root: String,
-    /// Our certificate with those between it and its root, PEM.
+    /// The client certificate and its intermediate certificates, PEM.
     pub certificate: String,
-    /// The key of our certificate, PEM or PKCS#8 DER.
+    /// The private key of the client certificate, PEM or PKCS#8 DER.
     pub key: String,
 }
 
 impl Tls {
-    /// Says what does not fit together.
+    /// Returns a message if the settings are inconsistent.
     pub fn problem(&self) -> Option<String> {
         let verifies = matches!(self.mode, SslMode::VerifyCa | SslMode::VerifyFull);
         if verifies && self.root.is_empty() {
@@ -156,7 +156,7 @@ fn unusable(what: String) -> ConnectorError {
     .keeping("everything: no connection was made")
 }
 
-/// The error that a failed handshake, or an alert of the server behind it, amounts to.
+/// Converts a handshake failure, or a TLS alert after the handshake, to a `ConnectorError`.
 pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
     match error {
         Error::InvalidCertificate(why) => certificate(host, why),

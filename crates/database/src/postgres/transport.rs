@@ -1,7 +1,7 @@
-//! The byte stream below both connections: TCP or a Unix socket, and TLS over it.
+//! The byte stream of replication and query connections: TCP with optional TLS, or a Unix socket.
 //!
-//! TLS is asked for with PostgreSQL's `SSLRequest`, here and not by `tokio-postgres`, so that the
-//! replication connection and the queries promise the same.
+//! This module sends PostgreSQL's `SSLRequest` instead of `tokio-postgres`, so that both kinds of
+//! connection have the same TLS guarantees.
 
 use std::future::{Ready, ready};
 use std::io;
@@ -25,13 +25,13 @@ use super::channel_binding::server_end_point;
 use super::tls::{SslMode, tls_error};
 use super::{Login, code, connection};
 
-/// A connection on which nothing came for so long is probed, so that a server that went away without
-/// a word is told from one that has nothing to say. What is sent and not acknowledged for as long as
-/// the probes take breaks it too.
+/// The idle time before TCP keepalive probes start, which distinguish an unreachable server from an
+/// idle one. Data that stays unacknowledged for this time plus that of all probes also ends the
+/// connection.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
-/// Between two probes.
+/// The time between two keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Probes without an answer that break it.
+/// The number of unanswered keepalive probes that ends the connection.
 const KEEPALIVE_PROBES: u32 = 3;
 
 /// The receive buffer on loopback. Once it is full, the server's small writes are combined instead of being
@@ -46,25 +46,26 @@ const PASSWORD_WITHHELD: &str = "the TLS handshake failed, and the server asks f
 trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
-/// See the module.
+/// A connected byte stream to a PostgreSQL server, with or without TLS.
 pub struct Transport {
     stream: Box<dyn Stream>,
     encrypted: bool,
-    /// What SCRAM binds a login to (RFC 5929, `tls-server-end-point`).
+    /// The SCRAM channel binding data (RFC 5929, `tls-server-end-point`).
     binding: Option<Vec<u8>>,
-    /// After a failed TLS handshake, the message that would send the password in clear.
+    /// The cleartext password message, which must not be sent. Set only after a failed TLS
+    /// handshake.
     withheld: Option<BytesMut>,
 }
 
 impl Transport {
-    /// Connects, with TLS as far as the login asks for it.
+    /// Connects, and negotiates TLS as the login's mode requires.
     ///
     /// # Errors
-    /// When the server cannot be reached, or not in the way that was asked for.
+    /// When the server is unreachable, or the required TLS cannot be established.
     pub async fn open(login: &Login) -> Result<Self, ConnectorError> {
         let unreachable = |error| connection(format!("{login:?} cannot be reached: {error}"));
         if login.host.starts_with('/') {
-            // TLS says nothing on a Unix socket, as in libpq: nobody stands in between.
+            // As in libpq, TLS is not used on a Unix socket, which cannot be intercepted.
             let path = format!("{}/.s.PGSQL.{}", login.host, login.port);
             return Ok(Self::plain(UnixStream::connect(path).await.map_err(unreachable)?));
         }
@@ -73,11 +74,13 @@ impl Transport {
             return Ok(Self::plain(tcp));
         }
         match Self::encrypt(login, tcp).await {
-            // As in libpq: what is only preferred is done without. Files that were named are not.
+            // As in libpq, `prefer` falls back to an unencrypted connection. An unusable configured
+            // file is still an error.
             Err(error)
                 if login.tls.mode == SslMode::Prefer && error.kind != ErrorKind::Configuration =>
             {
-                // Its text names host and user, which may stand in the configuration by reference.
+                // Only the code is logged: the error's text names the host and user, which may come
+                // from secret references in the configuration.
                 tracing::warn!(code = error.code, "TLS failed; connecting without TLS");
                 let mut message = BytesMut::new();
                 let encoded = frontend::password_message(login.password.as_bytes(), &mut message);
@@ -113,12 +116,12 @@ impl Transport {
         Ok(Self { stream: Box::new(stream), encrypted: true, binding, withheld: None })
     }
 
-    /// Whether TLS protects it.
+    /// Returns true if the connection uses TLS.
     pub const fn is_encrypted(&self) -> bool {
         self.encrypted
     }
 
-    /// See [`Transport::binding`].
+    /// Returns the SCRAM channel binding data, if the connection has any.
     pub fn channel_binding(&self) -> Option<Vec<u8>> {
         self.binding.clone()
     }
@@ -141,8 +144,8 @@ async fn tcp(login: &Login) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Whether the server speaks TLS. Exactly one byte is read: what came unencrypted behind it would
-/// else be taken for something that was said under TLS (CVE-2021-23222).
+/// Sends `SSLRequest`, and returns true if the server supports TLS. Exactly one byte is read, so
+/// that unencrypted bytes after it cannot be mistaken for TLS data (CVE-2021-23222).
 async fn offered(tcp: &mut TcpStream) -> io::Result<bool> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);
@@ -216,7 +219,7 @@ impl TlsStream for Transport {
     }
 }
 
-/// Tells `tokio-postgres` that the stream it is given speaks TLS already.
+/// Tells `tokio-postgres` that the stream already uses TLS.
 pub(super) struct Established;
 
 impl TlsConnect<Transport> for Established {

@@ -8,7 +8,7 @@ const SNAPSHOT: &str = r#"{"v":1,"g":"07","pos":"0/1A","i":4,"tv":1}"#;
 const SERVICENOW: &str = r#"{"v":1,"g":"07","pos":"12/ab","i":0,"rf":5}"#;
 const KEY: &str = r#"{"id":1}"#;
 
-/// Empty texts stand for null.
+/// Builds a log record. An empty string stands for null.
 fn record(hw: &str, key: &str, value: &str) -> LogRecord {
     let bytes = |text: &str| (!text.is_empty()).then(|| Bytes::from(text.to_owned()));
     let headers = bytes(hw).map(|hw| ("hw".to_owned(), hw)).into_iter().collect();

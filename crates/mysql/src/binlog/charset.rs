@@ -18,8 +18,8 @@ pub(crate) enum Charset {
     Mapped(Arc<CodeTable>),
 }
 
-/// The server's own conversion of a character set of one to three bytes. Other libraries' tables
-/// differ from the server's in some characters.
+/// The server's own conversion table for a character set with one to three bytes per character.
+/// Other libraries' tables differ from the server's in some characters.
 #[derive(Debug)]
 pub(crate) struct CodeTable {
     single: [Option<char>; 256],
@@ -61,7 +61,8 @@ impl Charset {
         })
     }
 
-    /// Returns the text, which is in `scratch` unless the bytes are UTF-8 already.
+    /// Decodes `bytes`. The returned text is stored in `scratch`, unless the bytes are already
+    /// UTF-8.
     #[inline]
     pub(crate) fn decode<'a>(&self, bytes: &'a [u8], scratch: &'a mut String) -> Parsed<&'a str> {
         scratch.clear();
@@ -92,7 +93,8 @@ impl Charset {
         decoded.map(|()| scratch.as_str()).ok_or(INVALID)
     }
 
-    /// Decodes names and statements, which must not stop the stream.
+    /// Decodes a name or a statement, replacing invalid bytes, because such text must not stop the
+    /// stream.
     pub(crate) fn lossy(&self, bytes: &[u8]) -> String {
         self.decode(bytes, &mut String::new())
             .map_or_else(|_| highwater_database::mysql::reader::lossy(bytes), str::to_owned)
@@ -104,7 +106,7 @@ impl Charset {
 pub(crate) struct Charsets {
     /// The character set of each collation id.
     pub(crate) names: HashMap<u64, String>,
-    /// The tables that have been read from the server.
+    /// The conversion tables that have been read from the server, by character set name.
     pub(crate) tables: HashMap<String, Charset>,
 }
 

@@ -38,10 +38,11 @@ const IN_USE: u8 = 1;
 const IGNORABLE: u16 = 0x80;
 const DAMAGED: Malformed = Malformed("its compressed data is damaged");
 
-/// One event. An event of a compressed transaction has the size and the end of the whole.
+/// One binary log event. An event inside a compressed transaction has the `size` and `end` of the
+/// enclosing payload event.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Event {
-    /// Seconds since 1970.
+    /// The event's timestamp, in seconds since 1970.
     pub(crate) time: u32,
     pub(crate) kind: u8,
     pub(crate) server_id: u32,
@@ -78,12 +79,13 @@ struct Payload {
     outer: Event,
     decoder: Decoder<'static>,
     input: Bytes,
-    /// The compressed bytes that have not arrived yet.
+    /// The number of compressed bytes that have not arrived yet.
     missing: usize,
-    /// The plain bytes that are not inflated yet.
+    /// The number of uncompressed bytes that are still to be inflated.
     expected: u64,
     plain: BytesMut,
-    /// Whether the decoder may hold more output. It fails if it is called often without work.
+    /// Whether the decoder may hold more output. The decoder fails if it is called repeatedly with
+    /// nothing to do.
     has_output: bool,
 }
 
@@ -158,19 +160,20 @@ impl Payload {
     }
 }
 
-/// An event that spans packets, or the last one.
+/// An event that is being received in several packets, or the last such event.
 struct Arriving {
     event: Event,
-    /// The bytes of the body that have not arrived yet.
+    /// The number of body bytes that have not arrived yet.
     missing: usize,
     hasher: crc32fast::Hasher,
-    /// The body so far, unless it is being inflated, and then the checksum.
+    /// The bytes received so far: the body, unless it is being decompressed, followed by the
+    /// checksum.
     kept: BytesMut,
 }
 
 /// Decodes packets. After each [`push`](Self::push), call [`next`](Self::next) until it returns `None`.
 pub(crate) struct EventReader {
-    /// The largest event in a compressed transaction.
+    /// Maximum size of an event inside a compressed transaction, in bytes.
     limit: usize,
     has_checksums: bool,
     arriving: Option<Arriving>,

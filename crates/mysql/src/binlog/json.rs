@@ -12,20 +12,21 @@ use super::value;
 const INVALID: Malformed = Malformed("it is not valid binary JSON");
 const NO_PLACE: Malformed = Malformed("a partial JSON update does not fit the old document");
 
-/// The server's own limit is 100.
+/// Maximum nesting depth of a JSON document. The server's own limit is 100.
 const MAX_DEPTH: usize = 110;
 
-/// A value. Only the containers on the path of an edit are opened.
+/// A JSON value. Only the containers on the path of an edit are parsed into their members.
 #[derive(Clone, Debug)]
 enum Node<'a> {
     /// The type and the bytes of a value.
     Stored(u8, &'a [u8]),
-    /// Whether it is an object, and its members. The keys of an array are empty.
+    /// A parsed object (true) or array (false), and its members. The keys of an array are empty.
     Opened(bool, Vec<(Cow<'a, [u8]>, Self)>),
 }
 
 impl<'a> Node<'a> {
-    /// The server reads an empty value as null.
+    /// Returns the root node of a binary JSON document. An empty document is null, as on the
+    /// server.
     fn of(document: &'a [u8]) -> Self {
         document
             .split_first()
@@ -61,7 +62,8 @@ fn members(kind: u8, data: &[u8]) -> Parsed<impl Iterator<Item = Parsed<(&[u8], 
 
 struct Writer<'o> {
     out: &'o mut String,
-    /// Offsets that point to the same bytes could otherwise produce any amount of text.
+    /// The maximum length of `out`, in bytes. Without a limit, offsets that point to the same bytes
+    /// could produce any amount of text.
     limit: usize,
 }
 
@@ -147,7 +149,8 @@ impl Writer<'_> {
     }
 }
 
-/// Reads bytes after their count, which has seven bits in each byte.
+/// Reads a length-prefixed byte string. The length is a variable-length integer with seven bits in
+/// each byte.
 fn sized<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
     let mut length = 0;
     for shift in [0, 7, 14, 21, 28] {
@@ -160,7 +163,8 @@ fn sized<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
     Err(INVALID)
 }
 
-/// The server uses an exponent below 1e-15, and from 1e15 on for whole numbers.
+/// Appends a double as the server formats it: with an exponent below 1e-15, and from 1e15 on for
+/// whole numbers.
 fn double(number: f64, out: &mut String) {
     let size = number.abs();
     let _ = match (number.fract() == 0.0, size != 0.0 && size < 1e-15) {

@@ -19,7 +19,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Returns `None` for an event type that has no rows.
+    /// Returns the row operation of a binlog event type, or `None` if the type has no rows.
     pub(crate) const fn of(kind: u8) -> Option<Self> {
         match kind {
             23 | 30 | 166 | 169 => Some(Self::Insert),
@@ -38,14 +38,14 @@ pub(crate) enum Field<'a> {
     Null,
     /// The value as the binary log stores it.
     Stored(&'a [u8]),
-    /// The value as records show it.
+    /// The value as text, in the form that records use.
     Text(String),
     /// The value cannot be decoded.
     Invalid(Malformed),
 }
 
 impl Field<'_> {
-    /// Returns about the memory that the field takes.
+    /// Returns the approximate memory size of the field, in bytes.
     pub(crate) const fn size(&self) -> usize {
         48 + match self {
             Self::Stored(bytes) => bytes.len(),
@@ -60,7 +60,7 @@ pub(crate) struct Rows<'a> {
     pub(crate) action: Action,
     is_partial: bool,
     width: usize,
-    /// The columns of the first and of the second image.
+    /// The bitmaps of the columns that are present in the first and in the second image.
     present: [&'a [u8]; 2],
     images: Cow<'a, [u8]>,
 }

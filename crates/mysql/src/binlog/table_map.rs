@@ -29,7 +29,8 @@ pub(crate) enum Storage {
     Timestamp {
         digits: u8,
     },
-    /// The formats before MySQL 5.6.4.
+    /// `TIME` in the storage format used before MySQL 5.6.4. `OldDateTime` and `OldTimestamp` are
+    /// of the same age.
     OldTime,
     OldDateTime,
     OldTimestamp,
@@ -135,7 +136,7 @@ pub(crate) struct TableMap {
 /// The start of a table map, which is enough to decide whether its table is captured.
 pub(crate) struct MapHead<'a> {
     pub(crate) id: u64,
-    /// The two names in their encoded form.
+    /// The database and table names in their encoded form.
     pub(crate) names: &'a [u8],
     database: &'a [u8],
     table: &'a [u8],

@@ -41,7 +41,8 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// Returns true if an event has a number. The others delimit transactions and files.
+    /// Returns true if the event is numbered within its transaction. Harmless events and those that
+    /// delimit transactions and files are not.
     pub(crate) fn counts(event: &Event) -> bool {
         use kind::*;
         let frames = [
@@ -86,7 +87,7 @@ impl Body {
     }
 }
 
-/// The ending of a transaction. The text is the XID of an XA transaction.
+/// The way a transaction ends. Each string is the XID of an XA transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Ending {
     #[default]
@@ -102,7 +103,7 @@ pub(crate) struct Transaction {
     pub(crate) gtid: Option<Gtid>,
     /// The commit time in microseconds since 1970.
     pub(crate) time_us: i64,
-    /// The connection that wrote it. MariaDB does not log it.
+    /// The id of the connection that wrote the transaction. MariaDB does not log it.
     pub(crate) thread: Option<u64>,
     pub(crate) end: Location,
     pub(crate) ending: Ending,
@@ -112,12 +113,12 @@ pub(crate) struct Transaction {
 #[derive(Default)]
 struct Open {
     transaction: Transaction,
-    /// Whether it lasts until a commit, and not only for one statement.
+    /// Whether the transaction lasts until a commit, rather than for one statement.
     is_explicit: bool,
-    /// Whether its statement changed nothing.
+    /// Whether the transaction's statement changed nothing.
     is_void: bool,
     savepoints: HashMap<String, u64>,
-    /// The ids of the wanted tables.
+    /// The IDs of the tables whose rows are kept.
     tables: Vec<u64>,
 }
 
@@ -142,7 +143,7 @@ pub(crate) struct Assembler {
     pub(crate) file_created: Option<u32>,
     open: Option<Open>,
     wanted: Wanted,
-    /// The answers of `wanted`, by the encoded names.
+    /// The cached results of `wanted`, by encoded database and table name.
     answers: HashMap<Box<[u8]>, bool>,
 }
 
@@ -321,7 +322,7 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
     Ok(())
 }
 
-/// The last entry of a domain is its latest transaction.
+/// Parses a MariaDB GTID list event. The last entry of a domain is its latest transaction.
 fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
     let mut gtids = Gtids::default();
     for _ in 0..reader.le(4)? & 0xFFF_FFFF {
@@ -331,7 +332,8 @@ fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
     Ok(gtids)
 }
 
-/// Spells the XID as `XA COMMIT` does. A one-phase commit has no second step.
+/// Decodes an XA prepare event, formatting the XID as `XA COMMIT` does. A one-phase commit gives
+/// [`Ending::Commit`], because no second step follows.
 fn prepared(mut reader: Reader<'_>) -> Parsed<Ending> {
     let (is_one_phase, format) = (reader.byte()? != 0, reader.le(4)?);
     let sizes = [reader.le(4)?, reader.le(4)?];

@@ -15,9 +15,9 @@ use crate::schema::{Column, Definition, Kind, ROW_HASH};
 pub(crate) enum Found {
     Table(Definition),
     Sequence,
-    /// Nothing, or a view.
+    /// The name does not exist, or is a view.
     Missing,
-    /// The user may not read all its columns.
+    /// The user may not read all of the table's columns.
     Denied,
 }
 
@@ -132,7 +132,8 @@ fn charset_name(name: &str) -> &str {
     if name == "utf8" { "utf8mb3" } else { name }
 }
 
-/// Adds the collations if `charsets` has none, and the tables of the named character sets.
+/// Loads the collations if `charsets` has none, and the conversion tables of the named character
+/// sets.
 pub(crate) async fn load_charsets(
     session: &mut Connection,
     charsets: &mut Charsets,
@@ -159,7 +160,8 @@ pub(crate) async fn load_charsets(
     Ok(())
 }
 
-/// Has the server convert every sequence of bytes that may be a character.
+/// Builds a character set's conversion table by asking the server to convert every byte sequence
+/// that may be a character.
 async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
     let sql = format!(
         "SELECT MAXLEN FROM information_schema.CHARACTER_SETS WHERE CHARACTER_SET_NAME = {}",

@@ -24,7 +24,8 @@ const WITH_ANNOTATIONS: u16 = 2;
 const THROUGH_GTID: u16 = 4;
 const MAX_EVENT: usize = (1 << 31) + (1 << 20);
 
-/// Announces that checksums and MariaDB's own events are understood, and asks for two heartbeats a second.
+/// The SQL that prepares a dump connection. It announces support for checksums and MariaDB's own
+/// events, and requests two heartbeats a second.
 const REPLICA: &str = "SET @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32', \
     @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, @mariadb_slave_capability = 4";
 
@@ -67,13 +68,14 @@ impl Source {
         Dump::open(self, start, id, self.captured()).await
     }
 
-    /// Opens a dump that stops at the end of the log. Its id 0 evicts no other reader.
+    /// Opens a dump that stops at the end of the log. The dump uses server ID 0, which evicts no
+    /// other reader.
     pub(crate) async fn scan(&self, start: &Start) -> Result<Dump> {
         Dump::open(self, start, 0, Arc::new(|_| false)).await
     }
 }
 
-/// A reading of the binary log.
+/// An open stream of binary log events from the server.
 pub(crate) struct Dump {
     connection: Connection,
     events: EventReader,
@@ -84,7 +86,7 @@ pub(crate) struct Dump {
 }
 
 impl Dump {
-    /// Requests the log, and reads its first events so that a refusal is known.
+    /// Requests the binary log, and reads the first events so that a rejected request fails here.
     async fn open(source: &Source, start: &Start, server_id: u32, wanted: Wanted) -> Result<Self> {
         let mut connection = source.connect().await?;
         connection.query(REPLICA).await?;
@@ -216,7 +218,8 @@ impl Dump {
         unreadable(&self.assembler.at, why)
     }
 
-    /// Nearly all refusals have the number 1236, and only their text tells them apart.
+    /// Converts the server's rejection of a binlog request to an error. Nearly all rejections have
+    /// the number 1236, so they are distinguished by their text.
     fn refusal(&self, error: ClientError) -> ConnectorError {
         let ClientError::Server(1236 | 4052, message) = &error else { return error.into() };
         let has = |parts: &[&str]| parts.iter().any(|part| message.contains(part));

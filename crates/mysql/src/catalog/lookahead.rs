@@ -17,20 +17,22 @@ use crate::error::{Result, unreadable};
 use crate::name::TableName;
 use crate::position::{Location, Start};
 
-/// After a scan of this length, the server may be about to close the idle session.
+/// Scan duration after which the server may be about to close the idle session.
 const LONG_SCAN: Duration = Duration::from_secs(30);
 
-/// The name that a table has at the end of the log and the columns that it gained, if nothing else
-/// happened to its columns.
+/// A table's name at the end of the log, and the columns added by then. `None` if its columns
+/// changed in any other way.
 type Successor = Option<(TableName, Vec<String>)>;
 
-/// The statements between the stream and the end of the log, and the character sets to read them.
+/// The statements between the stream's position and the end of the log, and the character sets
+/// needed to decode them.
 #[derive(Default)]
 pub(crate) struct Lookahead {
     pub(crate) charsets: Charsets,
-    /// The statements up to this location are known.
+    /// The location up to which statements have been scanned. `None` before the first scan.
     scanned: Option<Location>,
-    /// The effects on each name, with the end of their transaction and their number among all.
+    /// The effects on each table name, each with the end location of its transaction and a global
+    /// sequence number.
     effects: HashMap<TableName, Vec<(Location, usize, Effect)>>,
     count: usize,
 }
@@ -61,7 +63,8 @@ impl Lookahead {
         Ok(Some((text, effects)))
     }
 
-    /// Returns what `name` was at `start`, or `None` if later statements have made that unknowable.
+    /// Returns the definition that table `name` had at `start`, or `None` if later statements make
+    /// it impossible to determine.
     pub(crate) async fn definition_at(
         &mut self,
         (source, session): (&Source, &mut Connection),

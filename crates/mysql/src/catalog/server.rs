@@ -22,7 +22,7 @@ impl Variables {
         Ok(Self(session.query(VARIABLES).await?.iter().map(pair).collect()))
     }
 
-    /// Returns an empty string for a variable that this server does not have.
+    /// Returns a server variable's value, or an empty string if the server does not have it.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
@@ -32,7 +32,8 @@ impl Variables {
     }
 }
 
-/// Returns the file, the offset, and the databases that are logged and that are not.
+/// Returns the binary log status row: the file, the offset, and the databases that are logged and
+/// that are ignored.
 pub(crate) async fn log_status(session: &mut Connection) -> Result<Row, ClientError> {
     // MySQL 8.4 renamed the statement.
     match session.row("SHOW MASTER STATUS").await {
@@ -83,7 +84,8 @@ pub(crate) async fn server_log(session: &mut Connection) -> Result<ServerLog> {
     })
 }
 
-/// Every user may read `performance_schema.variables_info`, but not every server has it.
+/// Queries the server's uptime and the time at which `gtid_mode` was last set. Every user may read
+/// `performance_schema.variables_info`, but not every server has it.
 async fn mode_history(session: &mut Connection) -> Result<ModeHistory> {
     let uptime: i64 = session.row("SHOW GLOBAL STATUS LIKE 'Uptime'").await?.number(1);
     let sql = "SELECT UNIX_TIMESTAMP(), IF(VARIABLE_SOURCE = 'DYNAMIC', FLOOR(UNIX_TIMESTAMP(SET_TIME)), 0) \
@@ -105,9 +107,10 @@ pub(crate) async fn snapshot_location(session: &mut Connection) -> Result<Locati
     Ok(Location::new(named("file").text(1), named("position").number(1)))
 }
 
-/// Returns true if queries see every transaction up to `location`, which have these GTIDs. A
-/// transaction is in the binary log before it is visible, and can stay so while it waits for a
-/// replica. `later` is the number of transactions that have been read after `location`.
+/// Returns true if queries see every transaction up to `location`; `seen` holds the GTIDs of those
+/// transactions. A transaction is in the binary log before it is visible, and can stay invisible
+/// while it waits for a replica. `later` is the number of transactions that have been read after
+/// `location`.
 pub(crate) async fn is_visible(
     session: &mut Connection,
     (location, seen): (&Location, &Gtids),

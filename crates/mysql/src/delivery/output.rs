@@ -59,7 +59,7 @@ impl SourceFields for SourceBlock<'_> {
     }
 }
 
-/// One version of a table, ready for its rows.
+/// One version of a table, prepared for encoding its rows as records.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) name: TableName,
@@ -111,9 +111,9 @@ pub(crate) fn describe(
 pub(crate) struct Output {
     /// The records that are not yet passed to the worker.
     pub(crate) records: Vec<SourceRecord>,
-    /// The size of their keys and values.
+    /// The total size of the keys and values in `records`.
     pub(crate) bytes: usize,
-    /// Rows that were passed over, and are still to be reported to the worker.
+    /// The skipped rows that are still to be reported to the worker.
     pub(crate) skipped: Vec<SkippedRow>,
     pub(crate) history: SchemaHistory,
     pub(crate) is_tolerant: bool,
@@ -163,7 +163,8 @@ impl Output {
         format!("{}.{}", self.settings.prefix, name.plain())
     }
 
-    /// Gives a table of the stored state its topic back, if an earlier run delivered the table.
+    /// Restores the topic assignment of a table in the stored state, if an earlier run delivered
+    /// the table.
     pub(crate) fn restore_topic(&mut self, name: &TableName) {
         if self.settings.is_per_table && self.history.knows(&name.to_string()) {
             self.topics.restore(&name.to_string(), &self.wanted_topic(name));
@@ -182,7 +183,8 @@ impl Output {
         })
     }
 
-    /// Returns the version of a table at a position and event index, and describes it if it is new.
+    /// Returns the table's version at a position and event index. Appends a table description
+    /// record if the version is new.
     pub(crate) fn table(
         &mut self,
         name: &TableName,

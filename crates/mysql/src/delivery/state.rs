@@ -22,7 +22,7 @@ pub(crate) struct Header {
     pub(crate) fingerprint: String,
     /// The offset of the next record in each topic of signals.
     pub(crate) signals: BTreeMap<String, i64>,
-    /// The number of snapshot steps so far. It tells apart those at one location.
+    /// The number of snapshot steps so far. It distinguishes steps at the same log location.
     pub(crate) steps: u64,
     pub(crate) is_paused: bool,
 }
@@ -33,7 +33,8 @@ pub(crate) struct Header {
 pub(crate) enum Known {
     /// The definition in force.
     Exact(Definition),
-    /// The definition in force is unknown, and this is a later one. It only adds to table maps that have names.
+    /// The current definition is unknown, and this is a later one. It is used only to supplement
+    /// table maps that have column names.
     Later(Definition),
     /// The table was changed again before its definition could be read.
     Unknown,
@@ -63,10 +64,10 @@ pub(crate) enum Reach {
 /// A chunk whose records may be in the log. It is stored before the first of them is written.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Intent {
-    /// The position in its records.
+    /// The position that the chunk's records carry.
     pub(crate) point: String,
     pub(crate) generation: Generation,
-    /// The job's reach before the chunk.
+    /// The keys whose changes were delivered before this chunk.
     pub(crate) reach: Reach,
 }
 
@@ -76,27 +77,30 @@ pub(crate) struct Job {
     pub(crate) is_first: bool,
     /// Whether rows were delivered before this reading, so that the topic may have vanished keys.
     pub(crate) is_repeat: bool,
-    /// Whether a first snapshot is of a table that was delivered before the job was queued.
+    /// Whether this is a first snapshot of a table that had been delivered before the job was
+    /// queued.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_returning: bool,
     /// The id of the request or the signal.
     pub(crate) request: Option<String>,
-    /// Why the connector started it by itself.
+    /// The reason that the connector started this snapshot without a request.
     pub(crate) reason: Option<String>,
     pub(crate) condition: Option<String>,
-    /// The position and the generation of its first record.
+    /// The position and the generation of the snapshot's first record.
     pub(crate) began: Option<(String, Generation)>,
     /// The key of the last row that is delivered.
     pub(crate) frontier: Option<Vec<String>>,
     pub(crate) reach: Reach,
     pub(crate) intent: Option<Intent>,
     pub(crate) rows: u64,
-    /// Whether all rows are delivered, and only the tombstones of vanished keys are not.
+    /// Whether all rows are delivered, so that only the tombstones of vanished keys remain to be
+    /// written.
     pub(crate) is_read: bool,
 }
 
 impl Job {
-    /// Starts over. Changes of keys that consumers may have continue to be delivered.
+    /// Resets the job so that the snapshot starts over. Changes of keys that consumers may already
+    /// have continue to be delivered.
     pub(crate) fn restart(&mut self) {
         let reach = if self.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
         let Self { is_first, is_repeat, is_returning, request, reason, condition, .. } =
@@ -106,7 +110,8 @@ impl Job {
         *self = Self { request, reason, condition, reach, ..flags };
     }
 
-    /// Returns the records that remove the rows which this snapshot does not deliver.
+    /// Returns the method by which consumers learn to remove rows that this snapshot does not
+    /// deliver.
     pub(crate) fn removal(&self, settings: &Settings) -> Removal {
         let Settings { is_per_table, skipped, .. } = *settings;
         // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
@@ -120,7 +125,8 @@ impl Job {
 /// The outcome of a table's last snapshot, in the form of the report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// `completed`, `cancelled`, `failed`, or `stale` after a change without rows.
+    /// The final state: `completed`, `cancelled`, `failed`, or `stale` after a change without row
+    /// events.
     pub(crate) state: String,
     pub(crate) rows: u64,
     pub(crate) request: Option<String>,
@@ -141,7 +147,7 @@ pub(crate) enum EntryId {
     Snapshots(TableName),
 }
 
-/// An entry's new value. `None` removes it.
+/// The new value of a state entry. `None` removes the entry.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Entry {
@@ -162,13 +168,15 @@ impl journal::Entry for Entry {
     }
 }
 
-/// The state in memory. Changes count once an offset covers the records of [`State::take_records`].
+/// The in-memory state of all tables. Changes are durable once a stored offset covers the records
+/// from [`State::take_records`].
 #[derive(Debug)]
 pub(crate) struct State {
     header: Header,
     tables: BTreeMap<TableName, Known>,
     snapshots: BTreeMap<TableName, Snapshots>,
-    /// The tables that have jobs, each after whether its job is still to begin.
+    /// The tables that have snapshot jobs. The flag is true if the job has not started, so running
+    /// jobs sort first.
     queue: BTreeSet<(bool, TableName)>,
     changed: BTreeSet<EntryId>,
     journal: Journal<EntryId>,

@@ -26,14 +26,14 @@ use crate::snapshot::{key_of, sort_key};
 pub(super) struct Mapped {
     pub(super) name: TableName,
     pub(super) rows: MappedRows,
-    /// Prepared at the first row that is delivered.
+    /// The table version for the records, prepared when the first row is delivered.
     pub(super) table: OnceLock<Table>,
 }
 
 #[derive(Debug)]
 pub(super) enum MappedRows {
     Decoded(Arc<Layout>),
-    /// The rows of a sequence.
+    /// The rows belong to a sequence and are not delivered.
     Ignored,
     /// The names of the columns are unknown. The flag is true if a later statement is the cause.
     Unnamed(bool),
@@ -41,7 +41,7 @@ pub(super) enum MappedRows {
 
 /// The transaction that is being delivered.
 pub(super) struct Open {
-    /// The offset before it, and its position as text.
+    /// The offset before the transaction, and that offset's position as text.
     base: Arc<(Offset, String)>,
     pub(super) start: Location,
     pub(super) end: Location,
@@ -50,15 +50,16 @@ pub(super) struct Open {
     id: String,
     time_us: i64,
     thread: Option<u64>,
-    /// The number of its events so far, and of those that an earlier run delivered.
+    /// The number of the transaction's events so far. `delivered` is the number that an earlier run
+    /// delivered.
     index: u64,
     delivered: u64,
-    /// The index of its first record in the output.
+    /// The index of the transaction's first record in the output.
     first: usize,
     maps: Vec<(u64, Arc<Mapped>)>,
     query: Option<String>,
     metadata: Option<side::Transaction>,
-    /// The tables for which it has a gap record.
+    /// The tables for which the transaction has a gap record.
     pub(super) gaps: Vec<TableName>,
 }
 
@@ -73,7 +74,8 @@ impl Open {
         self.index < self.delivered
     }
 
-    /// Returns the origin of the next event, which is row number `row` of `event`.
+    /// Returns the origin and the source fields of the next change, which is row number `row` of
+    /// `event`.
     pub(super) fn origin<'a>(&'a self, event: &Event, row: u64) -> (Origin<'a>, SourceBlock<'a>) {
         let origin = Origin {
             lane: Some(&self.lane),

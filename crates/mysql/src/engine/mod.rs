@@ -38,13 +38,13 @@ use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::Window;
 pub(crate) use status::Status;
 
-/// A batch is passed on at this size, or when nothing more has arrived.
+/// Size at which a batch is passed to the worker. It is passed earlier if no more data has arrived.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// The time between two looks at signals, heartbeats and the status.
+/// The interval at which signals, heartbeats and the status are checked.
 const TICK: Duration = Duration::from_millis(50);
 
-/// The connection for queries is closed after this time without use.
+/// Idle time after which the query connection is closed.
 const SESSION_IDLE: Duration = Duration::from_secs(10);
 
 /// A message from the engine to the task. Messages keep their order.
@@ -77,9 +77,10 @@ pub(crate) struct Engine {
     at: Location,
     /// The restart position at `at`.
     offset: Offset,
-    /// Whether no record carries that position yet.
+    /// True if `offset` has advanced and no record carries it yet.
     is_advanced: bool,
-    /// Up to here the server may skip transactions by GTID, so a location is no restart position.
+    /// The location up to which the server may skip transactions by GTID. An earlier location
+    /// cannot be used as a restart position.
     skips_until: Option<Location>,
     /// The GTIDs of the start and of every transaction since.
     seen: Gtids,
@@ -88,11 +89,12 @@ pub(crate) struct Engine {
     /// The GTIDs before the current file, while the offset has none and the server may write none.
     before_file: Option<Gtids>,
 
-    /// The captured tables, by the bytes of their table maps.
+    /// The captured tables, keyed by the bytes of their table map events.
     maps: HashMap<Box<[u8]>, Arc<changes::Mapped>>,
     prepared: xa::Prepared,
     reading: Option<snapshots::Reading>,
-    /// Tables that let the others go first, because they change too often to be read now.
+    /// Tables whose snapshots are postponed behind the others, because they change too often to be
+    /// read now.
     deferred: BTreeSet<TableName>,
     window: Option<Window>,
 
@@ -161,7 +163,7 @@ impl Engine {
         self.tick().await
     }
 
-    /// Moves the position to the dump's, which must be between two transactions.
+    /// Advances the position to that of the dump. The dump must be between two transactions.
     fn advance(&mut self) {
         self.at = self.dump.assembler.at.clone();
         self.skips_until.take_if(|until| self.at >= *until);
@@ -188,7 +190,8 @@ impl Engine {
         session(&mut self.session, &self.source).await
     }
 
-    /// Does what is due by the clock.
+    /// Runs the periodic work if it is due: signals, a checkpoint of changed state, the heartbeat
+    /// and the status report.
     async fn tick(&mut self) -> Result<()> {
         let now = Instant::now();
         if now < self.next_tick {
@@ -225,7 +228,8 @@ impl Engine {
         }
     }
 
-    /// Appends the changes of the state, under `before`. Only the last record's position covers them.
+    /// Appends records for the pending state changes. They carry the position `before`, except for
+    /// the last one, whose position covers them all.
     fn write_state(&mut self, before: &Arc<dyn Position>) {
         if self.state.has_changes() {
             self.output.state(self.state.take_records(self.output.generation()), before);
@@ -235,7 +239,8 @@ impl Engine {
         }
     }
 
-    /// Has the state and the position stored before any later record. The result reports when they are.
+    /// Requests that the state and the position be stored before any later record. The returned
+    /// receiver completes once they are stored.
     async fn checkpoint(&mut self) -> Result<oneshot::Receiver<()>> {
         self.write_state(&self.position());
         self.flush().await?;
@@ -244,7 +249,7 @@ impl Engine {
         self.send(Message::Store(self.offset.offset(), done)).await.map(|()| stored)
     }
 
-    /// Passes on all records. No transaction may be open.
+    /// Sends all buffered records to the task. No transaction may be open.
     async fn flush(&mut self) -> Result<()> {
         let idle = std::mem::take(&mut self.is_advanced).then(|| SourceItem::Idle(self.position()));
         self.send_first(self.output.records.len(), idle).await

@@ -30,10 +30,10 @@ use crate::snapshot::{Order, OwnedRow, Window, key_of, select, selected_row, sor
 
 const MAX_CHUNK_BYTES: usize = 16 << 20;
 
-/// The rows of a table's first chunk, whose size is not known yet.
+/// The number of rows in a table's first chunk, when the row size is not known yet.
 const FIRST_CHUNK_ROWS: usize = 256;
 
-/// After this many failed attempts, a table without a key is locked for an instant.
+/// Number of failed attempts after which a table without a key is briefly locked.
 const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
 
 /// The in-memory state of one table's snapshot.
@@ -42,7 +42,7 @@ pub(super) struct Reading {
     pub(super) name: TableName,
     /// The keys of rows that reached the table's topic before a crash.
     pub(super) delivered: HashSet<Bytes>,
-    /// The attempts in a row that had to be repeated.
+    /// The number of consecutive attempts that had to be repeated.
     pub(super) failures: u32,
     limit: usize,
     /// Whether the stream has reached the end of the log, so that the stored definition is current.
@@ -147,7 +147,8 @@ impl Engine {
         reading.not_before = Instant::now() + Duration::from_millis(10 << reading.failures.min(9));
     }
 
-    /// A query fails if the table was altered after the stream's position, or without being logged.
+    /// Handles a failed snapshot query. A query fails if the table was altered after the stream's
+    /// position, or without being logged.
     async fn failed(&mut self, name: &TableName, error: ClientError) -> Result<()> {
         let (is_missing, is_answer) =
             (error.is_missing(), matches!(error, ClientError::Server(..)));
@@ -194,7 +195,7 @@ impl Engine {
         self.checkpoint().await.map(drop)
     }
 
-    /// Starts to collect the table's changes, and waits until queries see all earlier ones.
+    /// Starts collecting the table's changes, and waits until queries see all earlier changes.
     async fn open_window(&mut self, name: &TableName, layout: &Layout) -> Result<()> {
         let (location, seen) = (self.at.clone(), self.seen.clone());
         self.window = Some(Window::new(name, &layout.definition));
@@ -289,8 +290,9 @@ impl Engine {
         Ok(true)
     }
 
-    /// Delivers a table that has no order, from one transaction. That needs an exact position, which
-    /// MySQL gives only if the table does not change for a moment. Returns false if it did.
+    /// Delivers a table without an ordered key, read in one transaction. That needs an exact log
+    /// position, which MySQL gives only if the table is briefly unchanged. Returns false if the
+    /// table changed and must be read again.
     async fn read_whole(
         &mut self,
         name: &TableName,
@@ -356,7 +358,9 @@ impl Engine {
         }
     }
 
-    /// Waits up to a second for the table's writers. Writers do not queue behind this request.
+    /// Takes a read lock on the table, waiting up to a second for its writers. Writers do not queue
+    /// behind this request. Returns the connection that holds the lock, or `None` if the lock was
+    /// not granted.
     async fn lock(&mut self, name: &TableName) -> Result<Option<Connection>> {
         let mut lock = self.source.connect().await?;
         lock.query("SET lock_wait_timeout = 1").await?;
@@ -379,7 +383,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Stores that records of a step may follow, and writes the table's first mark.
+    /// Begins a snapshot step: stores the intent to write its records, and writes the table's begin
+    /// mark if this is the first step.
     async fn begin_batch(
         &mut self,
         name: &TableName,
@@ -457,7 +462,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Marks tell consumers of a trail that these are all rows (rule R2).
+    /// Writes a snapshot's begin or end mark, which tells a trail's consumers that the snapshot
+    /// contains all rows (rule R2).
     fn mark(&mut self, batch: &mut Batch, is_begin: bool) -> Result<()> {
         if batch.job.removal(&self.settings) != Removal::Marks {
             return Ok(());

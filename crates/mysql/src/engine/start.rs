@@ -108,7 +108,8 @@ impl Engine {
         Ok(Some(engine))
     }
 
-    /// Brings the stored tables in line with the settings, and queues the snapshots of a start.
+    /// Reconciles the stored tables with the settings, and queues the snapshots that are due at
+    /// startup.
     async fn list_tables(&mut self, start: &Start) -> Result<()> {
         let (settings, is_resumed) = (Arc::clone(&self.settings), self.offset.state.is_some());
         let is_relisted = self.state.header().fingerprint != settings.fingerprint;
@@ -175,7 +176,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Signals that are older than the first start, or than the setting that names their topic, do not count.
+    /// Starts reading the signal topics. Signals that are older than the first start, or than the
+    /// setting that names their topic, are ignored.
     async fn follow_signals(&mut self) -> Result<()> {
         for topic in self
             .settings

@@ -30,9 +30,9 @@ struct TableChange {
     is_truncated: bool,
     /// Whether the name now has rows that came without row events.
     is_filled: bool,
-    /// Why the rows that consumers have under the name are no longer right.
+    /// The reason that consumers' rows under this name are stale.
     stale: Option<&'static str>,
-    /// Whether columns got new types, and if so whether that was in strict mode.
+    /// `Some` if columns got new types. The flag is true if the statement ran in strict mode.
     retyped: Option<bool>,
     /// The definition, if the statement changed no column.
     unchanged: Option<Known>,
@@ -207,7 +207,7 @@ impl Engine {
         }
     }
 
-    /// Stores a table's new definition, and has the table read if consumers lack its rows.
+    /// Stores a table's new definition, and queues a snapshot if consumers lack the table's rows.
     fn changed(
         &mut self,
         open: &Open,
@@ -282,7 +282,7 @@ impl Engine {
         self.state.job(name).is_some_and(|job| job.reach == Reach::Nothing)
     }
 
-    /// Has a table read whose rows consumers do not have, if the snapshot mode reads data.
+    /// Queues a table's first snapshot, unless the snapshot mode is `NoData`.
     pub(super) fn queue_first(&mut self, name: &TableName) {
         if self.settings.snapshot != SnapshotMode::NoData {
             let (reason, condition) =
@@ -301,7 +301,7 @@ impl Engine {
         }
     }
 
-    /// Has a table read again, unless a job that covers it is still to begin.
+    /// Queues another snapshot of a table, unless a job that covers it has yet to start.
     pub(super) fn queue_again(&mut self, name: &TableName, reason: &str) {
         let condition = self.settings.snapshot_condition(name);
         self.state.change_snapshots(name, |it| {
@@ -317,7 +317,7 @@ impl Engine {
         });
     }
 
-    /// Responds to a table whose copies are no longer right.
+    /// Applies `handling` to a table whose downstream copies no longer match the source.
     fn stale(
         &mut self,
         name: &TableName,
@@ -358,7 +358,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Responds to a statement that is logged in place of its rows. Each name is flagged if it is a function's.
+    /// Handles a statement that was logged as text instead of row events. The flag in `written` is
+    /// true for the name of a function.
     fn logged_as_text(
         &mut self,
         open: &Open,
@@ -395,7 +396,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Responds to rows that cannot be given their columns' names, and marks the gap (rule R5).
+    /// Handles row events whose column names cannot be determined, and marks the gap (rule R5).
     pub(super) fn unnamed_rows(
         &mut self,
         open: &mut Open,
@@ -429,7 +430,8 @@ impl Engine {
         self.emit(open, &table, Op::Gap { code: code::LAYOUT, what: &what }, (event, 0))
     }
 
-    /// Returns what a table was at `start`, or else what it is now.
+    /// Returns the table's definition at `start`, or its current definition if that cannot be
+    /// determined. Returns `None` if the table is missing or unreadable.
     pub(super) async fn resolve(
         &mut self,
         name: &TableName,

@@ -16,7 +16,8 @@ use crate::settings::Settings;
 
 const MAX_WARNINGS: usize = 50;
 
-/// The least pause after the query failed, so that a wrong password does not lock the account (rule R8).
+/// The minimum pause after the heartbeat query fails, so that a wrong password does not lock the
+/// account (rule R8).
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
 /// The task's current activity (rule U4).
@@ -115,7 +116,7 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Returns `None` if heartbeats are off.
+    /// Starts the heartbeat timer and its action query. Returns `None` if heartbeats are off.
     pub(super) fn start(settings: &Arc<Settings>) -> Option<Self> {
         let (topic, interval) = settings.options.heartbeat.clone()?;
         let (report, failure) = watch::channel(None);

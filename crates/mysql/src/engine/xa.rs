@@ -14,7 +14,8 @@ use crate::error::{Result, code};
 use crate::position::resume::skip_to;
 use crate::position::{Location, Start};
 
-/// The memory for the events of all prepared transactions. Others are read again at their commit.
+/// The memory limit for the events of all prepared transactions, in bytes. A transaction that does
+/// not fit is read again at its commit.
 const MAX_BYTES: usize = 16 << 20;
 
 /// The prepared transactions by XID.
@@ -65,8 +66,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Reads the files from the newest to the oldest until one has the transaction, and notes where
-    /// the other unfinished ones are.
+    /// Searches the binary log files, newest first, for the prepared transaction `wanted`. Also
+    /// records the locations of the other unfinished XA transactions.
     async fn search(&mut self, wanted: &str, commit: &Location) -> Result<()> {
         let files = server_log(self.session().await?).await?.files;
         for file in files.iter().rev().filter(|file| file.at(0) <= *commit) {

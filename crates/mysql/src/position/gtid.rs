@@ -10,7 +10,7 @@ use uuid::Uuid;
 /// The identifier of one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Gtid {
-    /// The server's UUID, the tag or an empty string, and the number.
+    /// A MySQL GTID: the server's UUID, the tag or an empty string, and the transaction number.
     MySql(Uuid, String, u64),
     MariaDb {
         domain: u32,
@@ -37,8 +37,8 @@ struct Series {
     intervals: Vec<(u64, u64)>,
 }
 
-/// The transactions that have been read. Only the part of one flavor is in use. Every position has
-/// a copy, so copies share what has not changed.
+/// The set of transactions that have been read. Only the fields of one flavor, MySQL or MariaDB,
+/// are in use. Every position holds a copy, so copies share their unchanged data.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Gtids {
     series: Vec<Arc<Series>>,
@@ -81,7 +81,8 @@ impl Gtids {
         intervals.insert(from, joined);
     }
 
-    /// Adds the transactions that precede a file. A known domain is already at or after them.
+    /// Adds the GTIDs that precede a binary log file. A MariaDB domain that is already known is
+    /// kept, because it is at or after them.
     pub(crate) fn merge(&mut self, earlier: &Self) {
         for (id, interval) in earlier.intervals() {
             self.add_interval(id, interval);
@@ -121,7 +122,7 @@ impl Gtids {
         self.is_within(executed) && self.domains.iter().all(has)
     }
 
-    /// Returns true if both have transactions that the same server wrote.
+    /// Returns true if both sets have transactions that the same server wrote.
     pub(crate) fn shares_history(&self, other: &Self) -> bool {
         self.series.iter().any(|own| other.series.iter().any(|it| it.id.0 == own.id.0))
             || self

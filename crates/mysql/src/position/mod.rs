@@ -69,8 +69,8 @@ impl fmt::Display for Location {
 /// The start position of a binary log dump.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Start {
-    /// At this location, if the file was created at this time.
+    /// Starts at this location. If a time is given, the file must have been created at that time.
     File(Location, Option<u32>),
-    /// At the first transaction that is not among these.
+    /// Starts at the first transaction that is not in this GTID set.
     After(Gtids),
 }

@@ -30,11 +30,11 @@ pub(crate) const FIELDS: [&str; 12] = [
 pub(crate) struct Offset {
     /// The server that `location` belongs to. An imported offset has none.
     pub(crate) server: Option<Arc<str>>,
-    /// Absent while the server still skips transactions by their GTIDs.
+    /// The binlog location. `None` while the server still skips transactions by their GTIDs.
     pub(crate) location: Option<Location>,
     /// The time at which the file was created, which reveals a reset.
     pub(crate) file_created: Option<u32>,
-    /// All earlier transactions, if each of them has a GTID.
+    /// The GTID set of all earlier transactions. `None` unless each of them has a GTID.
     pub(crate) gtids: Option<Gtids>,
     /// The commit time of the last transaction, in seconds since 1970.
     pub(crate) time: Option<i64>,
@@ -55,8 +55,8 @@ pub(crate) fn is_debeziums(offset: &SourceOffset) -> bool {
 }
 
 impl Offset {
-    /// Reads Highwater's or Debezium's offset. Debezium's points before its last transaction, which
-    /// is therefore delivered again.
+    /// Parses an offset written by Highwater or Debezium. A Debezium offset points before its last
+    /// transaction, which is therefore delivered again.
     pub(crate) fn read(stored: &SourceOffset) -> Result<Self, String> {
         let present = |field: &str| stored.0.get(field).filter(|it| !it.is_null());
         let number = |field: &str| {
@@ -167,7 +167,8 @@ impl Position for Offset {
     }
 }
 
-/// The position after some events of a transaction: the offset before it, its position, and their number.
+/// A position inside a transaction: the offset before the transaction, the transaction's position,
+/// and the number of events delivered.
 #[derive(Debug)]
 pub(crate) struct InsideTransaction(pub(crate) Arc<(Offset, String)>, pub(crate) u64);
 

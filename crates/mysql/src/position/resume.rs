@@ -11,20 +11,22 @@ pub(crate) struct ServerLog {
     pub(crate) server: String,
     /// The end of each file, oldest first.
     pub(crate) files: Vec<Location>,
-    /// The transactions so far as a start position. `None` if the server cannot send by GTID.
+    /// The GTIDs of all transactions so far, as a start position. `None` if the server cannot send
+    /// by GTID.
     pub(crate) gtids: Option<Gtids>,
-    /// The same for MySQL. MariaDB lists the last transaction of each server in each domain.
+    /// The server's GTID history. For MySQL this is the executed GTID set. MariaDB lists the last
+    /// transaction of each server in each domain.
     pub(crate) history: Gtids,
     /// The transactions that are no longer in the files. MariaDB does not report them.
     pub(crate) purged: Gtids,
-    /// `None` for MariaDB, where every transaction has a GTID.
+    /// The history of MySQL's `gtid_mode`. `None` for MariaDB, where every transaction has a GTID.
     pub(crate) mode: Option<ModeHistory>,
 }
 
 /// The time since which MySQL's `gtid_mode` has had its value, in seconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ModeHistory {
-    /// It was not set after the server started at this time.
+    /// The mode has not been set since the server started at this time.
     SinceStart(i64),
     SetAt(i64),
     Unknown,
@@ -43,8 +45,9 @@ impl ServerLog {
         self.files.last().cloned().unwrap_or_default()
     }
 
-    /// Returns the offset of a first start. The GTID set was read before the files, and may lack
-    /// transactions that they have, so the two are never combined.
+    /// Returns the offset for a first start. The GTID set was read before the file list and may
+    /// lack transactions that the files have, so the offset never combines a non-empty set with a
+    /// file position.
     pub(crate) fn first_offset(&self) -> Offset {
         let has_gtids = self.gtids.as_ref().is_some_and(|it| !it.is_empty());
         Offset {
@@ -56,8 +59,8 @@ impl ServerLog {
         }
     }
 
-    /// Returns where to read from. On the offset's own server that is a file position, because a
-    /// start by GTID would skip transactions that were written without one.
+    /// Returns the dump's start position for an offset. On the offset's own server that is a file
+    /// position, because a start by GTID would skip transactions that were written without one.
     pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
         let (gtids, is_same) = (self.usable_gtids(offset), self.is_origin(offset));
         let location = offset.location.as_ref().filter(|_| is_same);
@@ -121,7 +124,8 @@ impl ServerLog {
         Offset { server, location, file_created, gtids, ..stored.clone() }
     }
 
-    /// Returns a warning if the start is allowed, but may pass over transactions that GTIDs do not show.
+    /// Returns a warning if the start is allowed but may skip transactions that the GTIDs do not
+    /// reveal.
     pub(crate) fn doubt(&self, offset: &Offset) -> Option<String> {
         let gtids = self.usable_gtids(offset)?;
         let location = offset.location.as_ref().filter(|_| self.is_origin(offset));

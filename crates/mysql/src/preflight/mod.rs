@@ -28,7 +28,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns one error that names every reason against a start.
+    /// Fails if a check found an error. The returned error combines all problems that prevent a
+    /// start.
     pub(crate) fn check(&self) -> Result<()> {
         let Some(first) = self.errors.first() else { return Ok(()) };
         let joined = |part: fn(&ConnectorError) -> &str| {

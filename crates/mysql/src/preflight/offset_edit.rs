@@ -85,7 +85,8 @@ async fn checked(
     Ok(offset)
 }
 
-/// Keeps the half of the position that the operator changed, since the other half is then wrong.
+/// Builds the offset to store after an operator's edit. If only the file position or only the GTIDs
+/// were changed, the other part no longer matches and is dropped.
 fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
     let Some(current) = current else { return Ok(Offset { state: None, partial: None, ..wanted }) };
     if wanted.state.is_some_and(|it| Some(it) != current.state)

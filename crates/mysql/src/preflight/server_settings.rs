@@ -47,7 +47,8 @@ impl Facts {
         Ok(Self { hosting, is_replica, retention_hours })
     }
 
-    /// Returns how to set a variable, and the statement if one can.
+    /// Returns instructions for setting a server variable, and the SQL statement if it can be set
+    /// with one.
     fn fix(&self, name: &str, value: &str, is_dynamic: bool) -> (String, Option<String>) {
         let (scope, lasting) = match self.hosting {
             Hosting::Rds => {

@@ -23,7 +23,8 @@ fn list(names: impl IntoIterator<Item = String>) -> String {
     names[..names.len().min(LISTED)].join(", ") + &more.unwrap_or_default()
 }
 
-/// `status` is the row of `SHOW BINARY LOG STATUS`.
+/// Runs the preflight checks of the captured tables. `status` is the row of
+/// `SHOW BINARY LOG STATUS`.
 pub(super) async fn check(
     source: &Source,
     session: &mut Connection,
@@ -186,7 +187,8 @@ async fn columns(
     Ok(())
 }
 
-/// InnoDB changes child rows without logging them. MySQL 9.6 logs them by default.
+/// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without
+/// logging them. MySQL 9.6 logs them by default.
 async fn cascades(source: &Source, session: &mut Connection, report: &mut Report) -> Result<()> {
     if report.variables.get("innodb_native_foreign_keys") == "OFF" {
         return Ok(());

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use crate::binlog::charset::Charsets;
 use crate::binlog::table_map::{MappedColumn, Storage, TableMap};
 
-/// The prefix of the hidden columns behind MariaDB's long unique keys.
+/// The name prefix of the hidden columns that implement MariaDB's long unique keys.
 pub(crate) const ROW_HASH: &str = "DB_ROW_HASH_";
 
-/// A column's type. The number of a temporal type is its fractional digits.
+/// A column's type. The number in a temporal variant is the count of fractional-second digits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
@@ -28,9 +28,9 @@ pub(crate) enum Kind {
     Time(u8),
     DateTime(u8),
     Timestamp(u8),
-    /// With the most characters, if they are known.
+    /// A text type, with its maximum length in characters if that is known.
     Text(Option<u64>),
-    /// With the size of a `BINARY`, or 0.
+    /// A binary type, with the size of a `BINARY` column, or 0 for other types.
     Binary(u16),
     Enum(Vec<String>),
     Set(Vec<String>),
@@ -180,14 +180,15 @@ pub(crate) struct Column {
     pub(crate) kind: Kind,
     /// The type as the server spells it.
     pub(crate) sql_type: String,
-    /// Empty for a column without text.
+    /// The name of the column's character set. Empty for a column without text.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) charset: String,
     pub(crate) is_nullable: bool,
     /// A constant default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) default: Option<String>,
-    /// Whether the server keeps the column for itself. It is in row events, but not in records.
+    /// Whether the column is internal to the server. Such a column is in row events, but not in
+    /// records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hidden: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -209,7 +210,8 @@ impl Column {
         }
     }
 
-    /// Returns `None` if the map has a collation that the server does not list.
+    /// Builds a column from its table map entry. Returns `None` if the server does not list the
+    /// entry's collation.
     fn of(mapped: &MappedColumn, charsets: &Charsets) -> Option<Self> {
         let charset =
             mapped.collation.map_or(Some(""), |id| charsets.name(id))?.trim_start_matches("binary");
@@ -224,8 +226,8 @@ impl Column {
         })
     }
 
-    /// Returns this column with what a table map adds, or `None` if the map contradicts it. `seen`
-    /// is the column that the map alone describes.
+    /// Returns this column with the details from a table map, or `None` if the map contradicts the
+    /// column. `seen` is the column as the map alone describes it.
     fn confirmed(&self, seen: &Self, mapped: &MappedColumn) -> Option<Self> {
         use Kind as K;
         let has_labels = mapped.labels.is_some();
@@ -259,7 +261,8 @@ pub(crate) struct Definition {
     pub(crate) columns: Vec<Column>,
     /// The names of the primary key's columns, or those of a unique key without NULL.
     pub(crate) key: Vec<String>,
-    /// Whether the index cannot order rows: it covers only the start of a column, or mixes directions.
+    /// Whether the key's index cannot order rows, because it covers only a prefix of a column or
+    /// mixes sort directions.
     pub(crate) has_prefix_key: bool,
     /// In a system-versioned table, the column with the time at which a row became history.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -275,8 +278,9 @@ impl Definition {
         self.key.iter().filter_map(|name| self.index_of(name)).collect()
     }
 
-    /// Describes the rows after a table map. Names come from the map if it has them, and `known` adds
-    /// what a map lacks. Otherwise `known` must be the definition in force, and fit the map.
+    /// Builds the definition of the rows that follow a table map. Column names come from the map if
+    /// it has them, and `known` adds what the map lacks. Otherwise `known` must be the definition
+    /// in force and must match the map, or the result is `None`.
     pub(crate) fn of_map(
         map: &TableMap,
         known: Option<&Self>,

@@ -11,18 +11,18 @@ use crate::binlog::rows::Field;
 use crate::binlog::table_map::Storage;
 use crate::binlog::{json, value};
 
-/// A definition with what is needed to decode its rows.
+/// A table definition, with the storage formats and character sets needed to decode its rows.
 #[derive(Debug)]
 pub(crate) struct Layout {
     pub(crate) definition: Definition,
-    /// Empty for the rows of a query.
+    /// The binary log encoding of each column. Empty for the rows of a query.
     pub(crate) storage: Vec<Storage>,
     charsets: Vec<Charset>,
     row_end: Option<usize>,
 }
 
 impl Layout {
-    /// The character sets of the columns must have been loaded.
+    /// Creates a layout. The character sets of its columns must already be loaded.
     pub(crate) fn new(definition: Definition, storage: Vec<Storage>, charsets: &Charsets) -> Self {
         let charsets = definition
             .columns
@@ -180,7 +180,7 @@ pub(crate) struct Image<'a> {
     pub(crate) fields: &'a [Field<'a>],
     /// The meaning of a field that the image does not have.
     pub(crate) absent: Cell<'static>,
-    /// Whether dates become numbers, which a date such as `0000-00-00` cannot.
+    /// Whether dates are encoded as numbers. A date such as `0000-00-00` has no numeric form.
     pub(crate) has_modes: bool,
 }
 

@@ -6,7 +6,7 @@ use super::definition::literals;
 use super::{Column, Kind};
 
 impl Column {
-    /// With `is_precise`, `BIGINT UNSIGNED` is a decimal.
+    /// Returns the column's schema. With `is_precise`, `BIGINT UNSIGNED` is a decimal.
     pub(crate) fn schema(&self, is_precise: bool) -> ColumnSchema {
         use LogicalType as T;
         let logical_type = match self.kind {
@@ -44,7 +44,8 @@ impl Column {
         }
     }
 
-    /// Sets the default from the dictionary's text. MariaDB quotes constants, and MySQL flags expressions.
+    /// Sets the column's default from the dictionary's text. MariaDB quotes constants, and MySQL
+    /// flags expressions.
     pub(crate) fn set_default(&mut self, text: &str, is_quoted: bool, is_expression: bool) {
         let is_number = text.parse::<f64>().is_ok();
         let constant = match is_quoted && !is_number {
@@ -73,7 +74,7 @@ impl Column {
     }
 }
 
-/// Debezium lists the labels with commas between them.
+/// Escapes the commas in labels, because Debezium separates labels with commas.
 fn escaped(labels: &[String]) -> Vec<String> {
     labels.iter().map(|label| label.replace(',', r"\,")).collect()
 }

@@ -51,7 +51,8 @@ impl Filter {
             && !self.tables.include.spells_out(&name.plain(), &name.table)
     }
 
-    /// Returns true for the work table of an online schema change that only a wildcard selects.
+    /// Returns true if the table matches the filter but is skipped as the work table of an online
+    /// schema change. This applies only to tables that a wildcard selects.
     pub(crate) fn is_left_out(&self, name: &TableName) -> bool {
         self.is_listed(name) && !self.matches(name)
     }

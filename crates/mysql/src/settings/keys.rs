@@ -161,7 +161,7 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.ssl.keystore": Path, Some(""), Medium;
         /// Time limit for connecting and logging in, in milliseconds.
         "connect.timeout.ms": Int { min: 100, max: 2_147_483_647 }, Some("30000"), Low;
-        /// How long the server may be silent before the task retries, in milliseconds.
+        /// Maximum time that the server may be silent before the task retries, in milliseconds.
         "database.answer.timeout.ms": Int { min: 2_000, max: 86_400_000 }, Some("120000"), Low;
         /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
         /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.

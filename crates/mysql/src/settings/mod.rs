@@ -15,7 +15,7 @@ pub(crate) use filter::Filter;
 pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
 
-/// When tables are read without a request.
+/// The occasions on which tables are read without a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotMode {
     Initial,
@@ -29,7 +29,7 @@ pub(crate) enum SnapshotMode {
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) login: Login,
-    /// `None` for a random id.
+    /// The server ID under which the binary log is read. `None` selects a random ID.
     pub(crate) server_id: Option<u32>,
     pub(crate) prefix: String,
     pub(crate) is_per_table: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Settings {
     pub(crate) skipped: Skipped,
     pub(crate) snapshot: SnapshotMode,
     pub(crate) chunk_rows: usize,
-    /// `None` if the user has not chosen.
+    /// The value of `table.change.handling.mode`. `None` if the user has not set it.
     pub(crate) change_handling: Option<ChangeHandling>,
     pub(crate) is_bigint_precise: bool,
     pub(crate) has_schema_changes: bool,
@@ -54,7 +54,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Makes the advice to start over read the tables, which `snapshot.mode=no_data` would not.
+    /// Extends an error's advice to start over with a step that sets `snapshot.mode=initial`, if
+    /// the mode is `no_data`. Otherwise starting over would not read the tables.
     pub(crate) fn advised(&self, error: ConnectorError) -> ConnectorError {
         if self.snapshot != SnapshotMode::NoData {
             return error;
@@ -123,7 +124,8 @@ impl Settings {
         self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
     }
 
-    /// Returns the condition on the rows of a snapshot that nobody requested.
+    /// Returns the SQL condition that filters a table's rows in an automatic (not requested)
+    /// snapshot.
     pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<String> {
         // As in Debezium, earlier signals are not delivered.
         let signals = self.filter.is_signal_table(name).then_some("FALSE");

@@ -10,7 +10,8 @@ use crate::binlog::rows::Field;
 use crate::name::TableName;
 use crate::schema::{Definition, Kind, Layout};
 
-/// Above this size a window is given up, and the chunk is read again.
+/// Maximum size of the changes buffered while a chunk is read. Above it, they are discarded and the
+/// chunk is read again.
 const MAX_BYTES: usize = 24 << 20;
 
 /// A row that borrows nothing.
@@ -46,7 +47,7 @@ pub(crate) struct Window {
     pub(crate) table: TableName,
     /// The number of all transactions in the window.
     pub(crate) transactions: u64,
-    /// Whether the chunk must be read again.
+    /// Whether the window is invalid, so that the chunk must be read again.
     pub(crate) is_void: bool,
     names: Vec<String>,
     changes: Vec<[Option<OwnedRow>; 2]>,
@@ -85,8 +86,9 @@ impl Window {
         self.changes.push(change);
     }
 
-    /// Applies the changes to a chunk's rows, which keep their order. A new key is added if it is
-    /// `in_range`. Without that test, inserts are delivered as changes and are left out here.
+    /// Applies the window's changes to a chunk's rows, which keep their order. A row with a new key
+    /// is added if `in_range` accepts the key. If `in_range` is `None`, inserts are delivered as
+    /// changes and are left out here.
     pub(crate) fn apply(
         self,
         layout: &Layout,

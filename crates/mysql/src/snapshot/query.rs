@@ -9,7 +9,7 @@ use crate::binlog::rows::Field;
 use crate::name::{TableName, literal, quoted};
 use crate::schema::{Column, Definition, Kind, Layout};
 
-/// The kind of order that a table's key gives its rows.
+/// The extent to which a table's key can order its rows for a chunked snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Order {
     /// The table cannot be read in chunks.

@@ -16,7 +16,8 @@ use crate::name::{TableName, check_condition};
 use crate::position::Offset;
 use crate::settings::{Settings, SnapshotMode};
 
-/// Plans the orders `snapshot` and `snapshot-cancel`. Returns `None` for any other.
+/// Plans the operator actions `snapshot` and `snapshot-cancel`. Returns `None` for any other
+/// action.
 pub(crate) async fn order(settings: &Settings, order: &Order) -> Result<Option<Outcome>> {
     if !["snapshot", "snapshot-cancel"].contains(&order.name.as_str()) {
         return Ok(None);

@@ -1,4 +1,5 @@
-//! Whatever DML, DDL and crashes happen, also during snapshots, the replayed tables equal the database.
+//! Tests that the replayed tables equal the database after any DML, DDL and crashes, including
+//! during snapshots.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;

@@ -9,7 +9,8 @@ use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY)";
 
-/// The server's times have whole seconds, so each switch first waits for the next one.
+/// SQL that switches GTIDs off. The server's times have whole seconds, so each switch first waits
+/// for the next second.
 const OFF: &str = "DO SLEEP(1); SET GLOBAL gtid_mode = ON_PERMISSIVE; \
                    SET GLOBAL gtid_mode = OFF_PERMISSIVE";
 const ON: &str = "DO SLEEP(1); SET GLOBAL gtid_mode = ON_PERMISSIVE; SET GLOBAL gtid_mode = ON";

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::server::{Server, Session};
 
-/// Ends a test whose source hangs. No result depends on a shorter wait.
+/// The timeout that ends a test whose source hangs. No result depends on a shorter wait.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Default)]
@@ -122,7 +122,7 @@ impl Pipeline {
         Self { properties: properties.collect(), db, store: Arc::default(), task: None }
     }
 
-    /// The same, but started and caught up.
+    /// Creates a pipeline as `new` does, then starts the task and waits until it has caught up.
     pub(crate) async fn started(server: &Server, setup: &str, settings: &[(&str, &str)]) -> Self {
         let mut pipeline = Self::new(server, setup, settings);
         pipeline.sync().await.unwrap();
@@ -152,8 +152,8 @@ impl Pipeline {
         self.task = None;
     }
 
-    /// Loses the task and some of the records since its last `store`. Of those that stay, the offset
-    /// covers only some. `pick` returns a number up to its argument.
+    /// Simulates a crash: drops the task and some of the records since its last `store`. The offset
+    /// covers only some of the remaining records. `pick` returns a number up to its argument.
     pub(crate) fn crash(&mut self, mut pick: impl FnMut(usize) -> usize) {
         self.stop();
         let mut log = self.store.0.lock().unwrap();

@@ -6,7 +6,8 @@ use serde_json::json;
 use crate::pipeline::Pipeline;
 use crate::server::Server;
 
-/// The topics of `a$` and `a+` both end in `a_`.
+/// SQL that creates the first of two tables whose topics collide: the topics of `a$` and `a+` both
+/// end in `a_`.
 const FIRST: &str = "CREATE TABLE `a$` (id INT PRIMARY KEY); INSERT INTO `a$` VALUES (1), (2)";
 const SECOND: &str = "CREATE TABLE `a+` (id INT PRIMARY KEY); INSERT INTO `a+` VALUES (7), (8)";
 

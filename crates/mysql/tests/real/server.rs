@@ -5,7 +5,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{LazyLock, Mutex};
 
-/// A child process that answers lines. It ends with its input.
+/// A child process that answers lines of input. It exits when its input is closed.
 struct Dialog(Child, BufReader<ChildStdout>);
 
 impl Dialog {
@@ -41,7 +41,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts MariaDB if `release` is empty.
+    /// Starts a server of this MySQL release, or MariaDB if `release` is empty.
     pub(crate) fn of(release: &str, options: &[&str]) -> Self {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/mysql/server.sh");
         let mut holder = Dialog::start(
@@ -72,7 +72,7 @@ impl Server {
         if has_names { &FULL } else { &MINIMAL }
     }
 
-    /// Runs `kill` or `start`.
+    /// Sends the command `kill` or `start` to the script that holds the server.
     pub(crate) fn command(&self, command: &str) {
         let mut holder = self.holder.lock().unwrap();
         holder.say(command);

@@ -140,7 +140,7 @@ impl Catalog {
         }
     }
 
-    /// Returns those of the tables whose files are empty. A locked table is passed over.
+    /// Returns the tables in `oids` whose files are empty. Locked tables are skipped.
     pub(crate) async fn empty_tables(&self, oids: &[u32]) -> Result<Vec<u32>, ConnectorError> {
         let sql = "SELECT t FROM unnest($1::oid[]) t
                    WHERE CASE WHEN t NOT IN (SELECT relation FROM pg_locks

@@ -37,16 +37,16 @@ impl Drop for Catalog {
     }
 }
 
-/// Oldest server that is read: partitioned tables in publications and `wal_status` came with it.
+/// Oldest supported server version. It added partitioned tables in publications, and `wal_status`.
 const OLDEST: i32 = 130_000;
 
 type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 
 impl Catalog {
-    /// Connects.
+    /// Opens a connection and prepares its session.
     ///
     /// # Errors
-    /// When the server cannot be reached or refuses.
+    /// When the server is unreachable or rejects the connection.
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
         match timeout(login.connect_timeout, Self::prepared(login)).await {
             Ok(catalog) => catalog,
@@ -89,8 +89,8 @@ impl Catalog {
             })?;
         let server = login.clone();
         let driver = tokio::spawn(async move {
-            // An open connection would keep a smart shutdown waiting (rule R8). Either way, whoever
-            // waits for an answer receives an error.
+            // An open connection would keep a smart shutdown waiting (rule R8). Either way, pending
+            // queries receive an error.
             tokio::select! { _ = connection => {}, () = until_shutdown(&server) => {} }
         });
         let (login, statements) = (login.clone(), Mutex::default());
@@ -107,12 +107,13 @@ impl Catalog {
         self.is_raw
     }
 
-    /// Whether the connection still stands.
+    /// Returns true if the connection is still open.
     pub(crate) fn is_open(&self) -> bool {
         !self.client.is_closed()
     }
 
-    /// What the server gives, or the error that it does not.
+    /// Waits for the server's response, and converts a query error or a timeout to a
+    /// `ConnectorError`.
     async fn answer<T>(
         &self,
         doing: &str,

@@ -57,7 +57,7 @@ impl Catalog {
         Ok(self.rows("looking up a rebuilt table", sql, &[&oid]).await?.first().map(|_| oid))
     }
 
-    /// Returns what today's catalog says about a table of the stream.
+    /// Returns the current catalog facts about a replicated table.
     pub(crate) async fn facts(
         &self,
         relation: &Relation,

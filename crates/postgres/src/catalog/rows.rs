@@ -117,6 +117,8 @@ impl Catalog {
         Ok(point)
     }
 
+    /// Checks that the table is unchanged since the snapshot, and that no policy hides its rows.
+    ///
     /// To an older snapshot a rewritten or truncated table looks empty (manual, "Caveats" of
     /// concurrency control). The functions in the query see the current catalog.
     async fn verify(&self, table: &Target) -> Result<(), ConnectorError> {
@@ -286,7 +288,8 @@ impl Catalog {
     }
 }
 
-/// `LOCK` takes no snapshot, so it can precede the transaction's own.
+/// Returns the statement that locks a table. `LOCK` takes no snapshot, so it can run before the
+/// transaction takes one.
 fn lock(table: &Target) -> String {
     format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.sql())
 }

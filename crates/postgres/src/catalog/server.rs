@@ -28,7 +28,7 @@ pub(crate) struct QueryPoint {
 }
 
 impl Catalog {
-    /// What the server has room for.
+    /// Returns the server's replication settings and the number of slots in use.
     pub(crate) async fn capacity(&self) -> Result<Capacity, ConnectorError> {
         let row = self
             .one(
@@ -63,7 +63,7 @@ impl Catalog {
         })
     }
 
-    /// How many readers of slots the server has room for.
+    /// Returns the maximum and the current number of WAL senders.
     pub(crate) async fn room(&self) -> Result<Room, ConnectorError> {
         let sql = "SELECT current_setting('max_wal_senders')::int8,
                           (SELECT count(*) FROM pg_stat_get_wal_senders())";
@@ -71,7 +71,7 @@ impl Catalog {
         Ok(Room { senders: row.get(0), senders_used: row.get(1) })
     }
 
-    /// A replication slot.
+    /// Returns the replication slot `name`, if it exists.
     pub(crate) async fn slot(&self, name: &str) -> Result<Option<Slot>, ConnectorError> {
         let sql = "SELECT plugin::text, database::text, wal_status, restart_lsn::text,
                           confirmed_flush_lsn::text, active_pid,
@@ -94,7 +94,7 @@ impl Catalog {
         }))
     }
 
-    /// What a replication slot holds.
+    /// Returns the WAL retention and lag of a replication slot, if it exists.
     pub(crate) async fn holding(&self, name: &str) -> Result<Option<Holding>, ConnectorError> {
         let rows = self.rows("reading the slot's WAL retention", HOLDING, &[&name]).await?;
         let bytes = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
@@ -165,7 +165,7 @@ impl Catalog {
         Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 
-    /// Transactions that are open, oldest first: what a new slot has to wait for.
+    /// Describes the five oldest open transactions. Creating a slot waits for them to end.
     pub(crate) async fn open_transactions(&self) -> Result<Vec<String>, ConnectorError> {
         let sql = "SELECT format('transaction %s of process %s (user %s, open for %s s)',
                           backend_xid, pid, usename, extract(epoch FROM now() - xact_start)::int8)
@@ -177,7 +177,9 @@ impl Catalog {
     }
 }
 
-/// The setting is in megabytes, -1 for no bound. Slots of other owners are left out, so that no advice drops them.
+/// Query for a slot's WAL retention. `max_slot_wal_keep_size` is in megabytes, and -1 means
+/// unlimited. Slots of other plugins or databases are excluded, so that no remedy suggests dropping
+/// them.
 const HOLDING: &str = "
     SELECT s.wal_status, s.restart_lsn::text, (w.lsn - s.restart_lsn)::int8,
            (w.lsn - s.confirmed_flush_lsn)::int8,

@@ -1,4 +1,4 @@
-//! Whether an operator may move a stored offset (rule P8).
+//! Decides whether an operator may change a stored offset (rule P8).
 
 use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
 
@@ -8,12 +8,11 @@ use crate::lsn::Lsn;
 use crate::offset::debezium::{self, is_debeziums};
 use crate::offset::{self, State, StoredOffset};
 
-/// A refusal: what, and the remedy.
+/// The cause and the remedy of a rejected edit.
 type Refusal = (String, String);
 
-/// Judges an edit by what the server has. Nothing is changed at the server: a position further
-/// on is asked for at the next start, and the slot follows once the first offset behind it is
-/// stored.
+/// Validates an offset edit against the server and the slot, without changing either. The next
+/// start requests the new position, and the slot advances once the first offset after it is stored.
 pub(crate) fn judge(
     change: &OffsetChange,
     slot_name: &str,
@@ -37,7 +36,7 @@ fn checked(
     let wanted = StoredOffset::read(wanted).map_err(|error| {
         (error.to_string(), "specify lsn=X/X, such as lsn=0/1A2B3C8".to_owned())
     })?;
-    // What is stored and cannot be read is no reason against a better one.
+    // An unreadable stored offset must not prevent its replacement.
     let current = change.current.as_ref().and_then(|offset| StoredOffset::read(offset).ok());
     let slot = slot.ok_or_else(|| {
         (
@@ -59,7 +58,8 @@ fn checked(
     }))
 }
 
-/// A field that nobody reads is a slip of the pen: the edit would be answered as done, and move nothing.
+/// Rejects unknown fields. With a misspelled field, the edit would succeed without moving the
+/// position.
 fn known_fields(wanted: &SourceOffset, current: Option<&SourceOffset>) -> Result<(), Refusal> {
     let known =
         if is_debeziums(wanted) { debezium::fields(wanted) } else { offset::FIELDS.to_vec() };
@@ -69,7 +69,8 @@ fn known_fields(wanted: &SourceOffset, current: Option<&SourceOffset>) -> Result
     }
 }
 
-/// Only `lsn` can be moved: everything else must be as it is stored, or is taken from there.
+/// Completes `wanted` from the stored offset. Only `lsn` can change; other fields must be omitted
+/// or equal the stored values.
 fn settled(
     mut wanted: StoredOffset,
     current: Option<&StoredOffset>,
@@ -109,7 +110,7 @@ fn settled(
     if wanted.publication.is_some() && wanted.publication.as_ref() != published {
         return Err(only("publication can be removed but not set"));
     }
-    // The points still say which changes the snapshot holds already.
+    // The snapshot points still identify the changes that the snapshot already contains.
     wanted.snapshot = known.to_vec();
     Ok(wanted)
 }

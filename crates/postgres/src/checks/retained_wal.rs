@@ -1,4 +1,4 @@
-//! What a slot holds at the server, in words: the log that nobody has read yet.
+//! Reports the WAL that a replication slot retains on the server.
 
 use highwater_connector::{CONNECTOR_NAME, Fact, Hold};
 
@@ -6,34 +6,34 @@ use super::start_decision::invalidation;
 use crate::error::drop_statement;
 use crate::lsn::Lsn;
 
-/// What the server says of a slot and of the log behind it.
+/// The WAL retention and lag of a replication slot, as the server reports them.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Holding {
     /// `reserved`, `extended`, `unreserved` or `lost`.
     pub(crate) wal_status: Option<String>,
-    /// Where the held log begins.
+    /// The oldest LSN that the slot retains.
     pub(crate) restart_lsn: Option<Lsn>,
-    /// How much it is, bytes.
+    /// The size of the retained WAL, in bytes.
     pub(crate) held: Option<u64>,
-    /// How much lies behind the confirmed position, bytes.
+    /// The size of the WAL after the slot's confirmed position, in bytes.
     pub(crate) behind: Option<u64>,
-    /// `max_slot_wal_keep_size`, bytes; none where it has no bound.
+    /// `max_slot_wal_keep_size` in bytes; `None` if unlimited.
     pub(crate) limit: Option<u64>,
-    /// Time between the sending of a change and our confirmation, seconds, as the server measures
-    /// it; none while nothing is under way.
+    /// The server's `flush_lag`: seconds between a change and the connector's confirmation. `None`
+    /// while the stream is idle.
     pub(crate) lag_seconds: Option<f64>,
     /// The reason that the server invalidated the slot.
     pub(crate) invalidation: Option<String>,
 }
 
-/// Which slot, and where.
+/// A slot's name and server, for messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place<'a> {
     /// Name of the slot.
     pub(crate) slot: &'a str,
-    /// The server.
+    /// The server's host name.
     pub(crate) host: &'a str,
-    /// Its port.
+    /// The server's port.
     pub(crate) port: u16,
 }
 
@@ -49,16 +49,16 @@ impl Holding {
         self.wal_status.as_deref() == Some("lost") || self.invalidation.is_some()
     }
 
-    /// Whether the slot, or the server's disk, is in danger: the slot is about to be given up, or
-    /// it holds more than `warn` or half of what it may.
+    /// Returns true if the slot or the server's disk is at risk: the slot is or will soon be
+    /// invalidated, or it retains more than `warn` bytes or half of its limit.
     pub(crate) fn presses(&self, warn: u64) -> bool {
         let bound = self.limit.map_or(warn, |limit| (limit / 2).min(warn));
         let given_up = self.is_lost() || self.wal_status.as_deref() == Some("unreserved");
         given_up || self.held.is_some_and(|held| held > bound)
     }
 
-    /// The sentence and the numbers. `above_since` is for how long it has been pressing, seconds,
-    /// where that is known.
+    /// Returns the retention report for operators. `above_since` is the number of seconds that the
+    /// slot has been above the warning threshold, if known.
     pub(crate) fn hold(&self, place: Place<'_>, warn: u64, above_since: Option<u64>) -> Hold {
         let pressing = self.presses(warn);
         Hold {
@@ -101,7 +101,7 @@ impl Holding {
         )
     }
 
-    /// For programs; what is not known is left out.
+    /// Returns the known values as machine-readable facts.
     pub(crate) fn facts(&self, slot: &str) -> Vec<Fact> {
         let number = |name, value: Option<u64>| Some((name, value?.to_string()));
         [
@@ -119,7 +119,7 @@ impl Holding {
     }
 }
 
-/// A number of bytes as a person says it, in powers of 1,000.
+/// Formats a size with a decimal unit, such as `2.5 MB`.
 pub(crate) fn bytes(bytes: u64) -> String {
     const UNITS: [(u64, &str); 4] =
         [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
@@ -129,7 +129,7 @@ pub(crate) fn bytes(bytes: u64) -> String {
     }
 }
 
-/// A time as a person says it.
+/// Formats a duration in seconds, minutes or hours.
 pub(crate) fn duration(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
@@ -138,7 +138,7 @@ pub(crate) fn duration(seconds: u64) -> String {
     }
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut grouped = String::with_capacity(digits.len() * 4 / 3);

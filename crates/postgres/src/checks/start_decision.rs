@@ -1,4 +1,4 @@
-//! What to do at a start (rule P3): stored offset × slot × server → an action or a refusal.
+//! Decides how to start, from the stored offset, the slot and the server (rule P3).
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
@@ -9,35 +9,35 @@ use crate::offset::{State, StoredOffset};
 use crate::settings::Adopt;
 use crate::table_name::literal;
 
-/// Who the server is and how far its log reaches.
+/// The server's identity and the end of its WAL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Server {
     /// `system_identifier`.
     pub(crate) system_id: String,
-    /// Its timeline.
+    /// The current timeline.
     pub(crate) timeline: u32,
-    /// End of its flushed log.
+    /// The end of the flushed WAL.
     pub(crate) wal_end: Lsn,
-    /// The database that we are connected to.
+    /// The database of the connection.
     pub(crate) database: String,
-    /// How it came to its timeline.
+    /// The timeline switches that led to the current timeline.
     pub(crate) history: Vec<Switch>,
 }
 
 /// A replication slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Slot {
-    /// Its plugin; none for a physical slot.
+    /// The output plugin; `None` for a physical slot.
     pub(crate) plugin: Option<String>,
-    /// Its database; none for a physical slot.
+    /// The slot's database; `None` for a physical slot.
     pub(crate) database: Option<String>,
     /// `wal_status`: `reserved`, `extended`, `unreserved` or `lost`.
     pub(crate) wal_status: Option<String>,
-    /// The server keeps its log from here.
+    /// The oldest LSN that the server retains for the slot.
     pub(crate) restart_lsn: Option<Lsn>,
-    /// The server sends nothing from below.
+    /// The confirmed position. The server sends no changes from before it.
     pub(crate) confirmed_flush: Option<Lsn>,
-    /// The process that reads it.
+    /// The server process that is reading the slot.
     pub(crate) active_pid: Option<i32>,
     /// The reason that the server invalidated it (PostgreSQL 16 and later).
     pub(crate) invalidation: Option<String>,
@@ -69,38 +69,37 @@ pub(crate) fn invalidation(reason: Option<&str>) -> (String, &'static str) {
     (reason.map_or_else(|| cause.to_owned(), |reason| format!("{cause} ({reason})")), prevention)
 }
 
-/// Everything that the decision depends on.
+/// The inputs of [`decide`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Situation<'a> {
     /// Name of the configured slot.
     pub(crate) slot_name: &'a str,
-    /// What is stored.
+    /// The stored offset, if there is one.
     pub(crate) stored: Option<&'a StoredOffset>,
-    /// The slot, if it stands.
+    /// The slot, if it exists.
     pub(crate) slot: Option<&'a Slot>,
-    /// The server.
     pub(crate) server: &'a Server,
-    /// What to do with a slot without an offset.
+    /// The policy for a slot that exists without a stored offset.
     pub(crate) adopt: Adopt,
 }
 
-/// What to do.
+/// The way in which the task starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
-    /// Make the slot and begin.
+    /// Create the slot and start from the beginning.
     Begin,
-    /// Drop the slot, which nothing depends on, make it again and begin.
+    /// Drop the slot, which nothing depends on, then recreate it and start from the beginning.
     DropAndBegin,
-    /// Take over a slot and go on where it stands.
+    /// Adopt an existing slot and resume from its confirmed position.
     Adopt(Lsn),
-    /// Go on at this offset, which names the server's identity.
+    /// Resume from this offset, which includes the server's identity.
     Resume(Box<StoredOffset>),
 }
 
-/// Decides.
+/// Chooses how to start.
 ///
 /// # Errors
-/// The refusal, with the numbers and the remedy.
+/// When no start is safe. The error has the positions and the remedy.
 pub(crate) fn decide(situation: &Situation<'_>) -> Result<Action, ConnectorError> {
     match (situation.stored, situation.slot) {
         (None, None) => Ok(Action::Begin),
@@ -118,7 +117,7 @@ pub(crate) fn decide(situation: &Situation<'_>) -> Result<Action, ConnectorError
 /// `when_needed` or `always`). A slot on another server, or one that is in use, is never dropped.
 ///
 /// # Errors
-/// The refusals that a new slot would not resolve.
+/// When a new slot would not resolve the problem.
 pub(crate) fn decide_or_replace(situation: &Situation<'_>) -> Result<Action, ConnectorError> {
     const REPLACEABLE: [&str; 4] = [code::SLOT_LOST, code::TIMELINE, code::AHEAD, code::BEHIND];
     let error = match decide(situation) {
@@ -140,7 +139,8 @@ pub(crate) fn decide_or_replace(situation: &Situation<'_>) -> Result<Action, Con
     Ok(action)
 }
 
-/// The slot was made, or not, after the intent was stored; nothing was read from it.
+/// Decides after a stored intent. The slot may or may not have been created, but nothing was read
+/// from it.
 fn intent(
     situation: &Situation<'_>,
     stored: &StoredOffset,
@@ -312,7 +312,8 @@ fn resume(
     Ok(Action::Resume(Box::new(identity)))
 }
 
-/// PostgreSQL begins at the confirmed position whatever is asked, without a word (case P39).
+/// Returns the error for a stored position before the slot's confirmed position. PostgreSQL would
+/// silently start at the confirmed position instead (case P39).
 fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
     refusal(
         code::BEHIND,
@@ -329,7 +330,7 @@ fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
     )
 }
 
-/// Whether a stored offset belongs to the server's history.
+/// Checks that a stored offset belongs to this server and its timeline history.
 pub(crate) fn same_history(
     stored: &StoredOffset,
     slot: &Slot,

@@ -1,18 +1,18 @@
-//! Timeline histories: where a server's history left an older one.
+//! Parses timeline histories, and checks whether a position belongs to one.
 
 use crate::lsn::Lsn;
 
-/// A timeline and where it was left.
+/// A timeline switch: one line of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Switch {
-    /// The timeline that was left.
+    /// The timeline that ended.
     pub(crate) timeline: u32,
-    /// Where.
+    /// The LSN of the switch.
     pub(crate) at: Lsn,
 }
 
-/// Reads a timeline history file: a line a switch, of timeline, LSN and reason. Lines that say
-/// nothing of the kind are comments.
+/// Parses a timeline history file. Each line has a timeline, an LSN and a reason; other lines are
+/// ignored as comments.
 pub(crate) fn parse(file: &str) -> Vec<Switch> {
     file.lines().filter_map(switch).collect()
 }
@@ -22,14 +22,14 @@ fn switch(line: &str) -> Option<Switch> {
     Some(Switch { timeline: fields.next()?.parse().ok()?, at: fields.next()?.parse().ok()? })
 }
 
-/// Whether a position on a timeline is part of a server's history.
+/// The relation of a position on a timeline to a server's history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Descent {
-    /// It is.
+    /// The position is part of the history.
     Same,
     /// The server left that timeline before the position.
     ForkedAt(Lsn),
-    /// The server's history never was on that timeline.
+    /// The server was never on that timeline.
     Stranger,
 }
 

@@ -1,4 +1,5 @@
-//! Proving who we are: SCRAM-SHA-256 (bound to the TLS connection where there is one), MD5, clear text, or nothing, as the server asks.
+//! Authentication by the method that the server requests: SCRAM-SHA-256 (with channel binding under
+//! TLS), MD5, cleartext password or trust.
 
 use bytes::{Bytes, BytesMut};
 use highwater_connector::{ConnectorError, ErrorKind};
@@ -12,27 +13,27 @@ use postgres_protocol::message::frontend;
 use super::byte_reader::Cursor;
 use crate::error::{LOGIN_REMEDY, code, unreadable};
 
-/// Hashing is our work, and its amount the server's choice: `scram_iterations` is 4,096 unless
-/// somebody raises it, and could be two billion, which takes an hour.
+/// The limit on SCRAM iterations, which the server chooses and the client computes.
+/// `scram_iterations` defaults to 4,096, but could be two billion, which would take an hour.
 const MOST_ITERATIONS: u64 = 1_000_000;
 
-/// The dialogue so far.
+/// The state of an authentication exchange.
 pub(crate) struct Authentication<'a> {
     login: &'a Login,
-    /// What the TLS connection gives to bind a login to.
+    /// The channel binding data of the TLS connection.
     binding: Option<Vec<u8>>,
     scram: Option<ScramSha256>,
-    /// Whether the server proved in SCRAM that it knows the password too.
+    /// Whether the server's SCRAM signature was verified.
     server_proved: bool,
 }
 
-/// What follows a message of the server.
+/// The client's next step after an authentication message.
 pub(crate) enum Step {
     /// Send these bytes.
     Answer(BytesMut),
     /// Wait for the next message.
     Wait,
-    /// Done.
+    /// Authentication succeeded.
     Authenticated,
 }
 
@@ -41,10 +42,10 @@ impl<'a> Authentication<'a> {
         Self { login, binding, scram: None, server_proved: false }
     }
 
-    /// Takes the body of an authentication message (`R`).
+    /// Handles the body of an authentication message (`R`).
     ///
     /// # Errors
-    /// When the server asks for what is not spoken here, or does not prove itself.
+    /// When the server requests an unsupported method, or fails SCRAM verification.
     pub(crate) fn step(&mut self, body: Bytes) -> Result<Step, ConnectorError> {
         let mut cursor = Cursor::new(body);
         match cursor.u32("authentication kind")? {
@@ -95,7 +96,8 @@ impl<'a> Authentication<'a> {
             Some(binding) if plus => {
                 (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(binding))
             }
-            // Said so that the server notices when somebody took its offer away.
+            // This flag lets the server detect an attacker who removed its offer of channel
+            // binding.
             Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
             None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
         };
@@ -137,7 +139,7 @@ impl<'a> Authentication<'a> {
     }
 }
 
-/// How often the server wants the password hashed: the part `i=` of its first message (RFC 5802).
+/// Returns the iteration count, `i=`, of the server's first SCRAM message (RFC 5802).
 fn iterations(message: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(message).ok()?;
     text.split(',').find_map(|part| part.strip_prefix("i="))?.parse().ok()

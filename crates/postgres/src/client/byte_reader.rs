@@ -1,16 +1,16 @@
-//! Bounded reading of binary messages: every step checks what is left, nothing is copied.
+//! Reads the fields of binary messages with bounds checks and without copying.
 
 use bytes::{Buf, Bytes};
 
 use crate::lsn::Lsn;
 
-/// Why a message could not be read.
+/// An error in decoding a message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The message ends inside a field.
     #[error("the message is truncated in field {0}")]
     Short(&'static str),
-    /// Bytes are left behind the last field.
+    /// The message has bytes after its last field.
     #[error("the message has {0} trailing bytes")]
     Trailing(usize),
     /// A name is not UTF-8.
@@ -78,7 +78,7 @@ impl Cursor {
         Ok(self.bytes.split_to(len))
     }
 
-    /// A text that ends with a zero byte.
+    /// Reads a NUL-terminated string.
     #[inline]
     pub(crate) fn text(&mut self, field: &'static str) -> Result<String, DecodeError> {
         let end = self.bytes.iter().position(|byte| *byte == 0);
@@ -87,13 +87,13 @@ impl Cursor {
         String::from_utf8(text.into()).map_err(|_| DecodeError::Text(field))
     }
 
-    /// What is left.
+    /// Returns the unread bytes.
     #[inline]
     pub(crate) fn rest(self) -> Bytes {
         self.bytes
     }
 
-    /// Checks that nothing is left.
+    /// Checks that all bytes were read.
     #[inline]
     pub(crate) fn end(&self) -> Result<(), DecodeError> {
         match self.left() {

@@ -1,49 +1,50 @@
-//! Frames of the PostgreSQL protocol: a tag, a length, a body. Bounded, without copies.
+//! Splits a byte stream into PostgreSQL protocol frames (tag, length, body), with a size limit and
+//! without copying.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-/// How much of a frame above the bound is kept, to say what it is.
+/// The number of bytes kept of an oversized frame, so that it can be identified.
 const PREFIX: usize = 16 * 1024;
 
-/// Room below which it is worth to make more.
+/// The free buffer space, in bytes, below which more is reserved.
 const LEAST: usize = 16 * 1024;
 
-/// One message of the server.
+/// One message from the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Frame {
-    /// A message within the bound.
+    /// A message within the size limit.
     Whole { tag: u8, body: Bytes },
-    /// The beginning of a message above it; the rest is read and dropped.
+    /// The start of an oversized message. The rest is read and discarded.
     Cut { tag: u8, size: usize, prefix: Bytes },
 }
 
-/// The length of a frame is below that of the length itself.
+/// A frame length smaller than the 4 bytes of the length field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid message length of {0} bytes; the peer is not using the PostgreSQL protocol")]
 pub(crate) struct FrameError(u32);
 
-/// Collects bytes and gives frames.
+/// Buffers received bytes and splits them into frames.
 #[derive(Debug)]
 pub(crate) struct FrameBuffer {
     bytes: BytesMut,
     limit: usize,
-    /// Bytes of a cut frame still to be dropped.
+    /// Bytes of an oversized frame that remain to be discarded.
     skip: usize,
 }
 
 impl FrameBuffer {
-    /// A buffer for frames of bodies up to `limit` bytes.
+    /// Creates a buffer for frame bodies of up to `limit` bytes.
     pub(crate) fn new(limit: usize) -> Self {
         Self { bytes: BytesMut::new(), limit, skip: 0 }
     }
 
-    /// Changes the bound for the frames to come.
+    /// Changes the size limit for subsequent frames.
     pub(crate) const fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
     }
 
-    /// Where to read into: with room for `room` bytes when it has to be made anew, so that many
-    /// small reads share it.
+    /// Returns the buffer to read into. If it is nearly full, `room` bytes are reserved, so that
+    /// many small reads share one allocation.
     pub(crate) fn space(&mut self, room: usize) -> &mut BytesMut {
         if self.bytes.capacity() - self.bytes.len() < room.min(LEAST) {
             self.bytes.reserve(room);
@@ -51,10 +52,10 @@ impl FrameBuffer {
         &mut self.bytes
     }
 
-    /// The next frame, once it has arrived.
+    /// Returns the next frame, or `None` if it has not fully arrived.
     ///
     /// # Errors
-    /// When the bytes are no frame.
+    /// When the frame length is invalid.
     pub(crate) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
         let dropped = self.skip.min(self.bytes.len());
         self.bytes.advance(dropped);

@@ -1,4 +1,4 @@
-//! A replication connection: startup, simple queries, and the way into streaming.
+//! A replication connection: startup, simple queries and `START_REPLICATION`.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
 use crate::error::{ServerError, connection, sqlstate, unreadable};
 
-/// Settings of every connection, so that snapshot and stream give the same text, whatever the
-/// server, the database or the role sets.
+/// Session settings of every connection. They make the snapshot and the stream format values
+/// identically, regardless of server, database or role settings.
 pub(crate) const PINNED: [(&str, &str); 13] = [
     ("DateStyle", "ISO"),
     ("IntervalStyle", "postgres"),
@@ -47,13 +47,13 @@ pub(crate) const PREPARE: &str = "
 /// The pause between two checks whether the server is shutting down.
 pub(crate) const SHUTDOWN_CHECK: Duration = Duration::from_secs(2);
 
-/// Bound of any message before streaming begins.
+/// The size limit of a message before streaming starts, in bytes.
 const HANDSHAKE_LIMIT: usize = 1024 * 1024;
 
-/// Room for one read.
+/// The buffer space reserved for reads, in bytes.
 const READ: usize = 128 * 1024;
 
-/// Bound of one write; longer than that means that the server does not read any more.
+/// The timeout of one write. A longer write means that the server has stopped reading.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A row of text values.
@@ -66,12 +66,12 @@ pub(crate) struct Session {
     login: Login,
 }
 
-/// Why a statement gave nothing.
+/// The failure of a statement.
 #[derive(Debug)]
 pub(crate) enum QueryError {
-    /// The server refused it; the connection goes on.
+    /// The server rejected the statement; the connection is still usable.
     Refused(ServerError),
-    /// The connection does not.
+    /// The connection is no longer usable.
     Broken(ConnectorError),
 }
 
@@ -97,10 +97,10 @@ impl From<QueryError> for ConnectorError {
 }
 
 impl Session {
-    /// Connects, proves who we are, and waits until the server is ready.
+    /// Connects, authenticates and waits until the server is ready.
     ///
     /// # Errors
-    /// When the server cannot be reached in time, or refuses.
+    /// When the connection times out or the server rejects it.
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
         let attempt = async {
             let mut session = Self::greet(login, true).await?;
@@ -150,10 +150,10 @@ impl Session {
         }
     }
 
-    /// Runs one statement and gives its rows.
+    /// Runs one statement and returns its rows.
     ///
     /// # Errors
-    /// When the server refuses it, the connection breaks, or no answer comes in time.
+    /// When the server rejects the statement, the connection fails, or the response times out.
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<TextRow>, QueryError> {
         let bound = self.login.answer_timeout;
         match timeout(bound, self.query_unbounded(sql)).await {
@@ -162,10 +162,10 @@ impl Session {
         }
     }
 
-    /// The same for a statement that may take long; whoever asks sets a bound.
+    /// Runs one statement without a timeout. The caller must apply its own.
     ///
     /// # Errors
-    /// When the server refuses it or the connection breaks.
+    /// When the server rejects the statement or the connection fails.
     pub(crate) async fn query_unbounded(&mut self, sql: &str) -> Result<Vec<TextRow>, QueryError> {
         self.ask(sql).await?;
         let (mut rows, mut error) = (Vec::new(), None);
@@ -181,10 +181,10 @@ impl Session {
         }
     }
 
-    /// Begins to stream; frames up to `limit` bytes are then read whole.
+    /// Starts streaming. Afterwards, frames larger than `limit` bytes are truncated.
     ///
     /// # Errors
-    /// When the server refuses it, the connection breaks, or no answer comes in time.
+    /// When the server rejects the statement, the connection fails, or the response times out.
     pub(crate) async fn start_replication(
         &mut self,
         sql: &str,
@@ -219,10 +219,10 @@ impl Session {
         self.send(&out).await
     }
 
-    /// Sends bytes and waits until they left.
+    /// Writes and flushes bytes.
     ///
     /// # Errors
-    /// When the connection broke or the server does not read.
+    /// When the connection fails or the write times out.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), ConnectorError> {
         let write = async {
             self.stream.write_all(bytes).await?;
@@ -235,18 +235,18 @@ impl Session {
         }
     }
 
-    /// The next frame that has arrived already.
+    /// Returns the next buffered frame, without waiting.
     ///
     /// # Errors
-    /// When the bytes are no frame.
+    /// When the frame length is invalid.
     pub(crate) fn arrived(&mut self) -> Result<Option<Frame>, ConnectorError> {
         self.frames.next().map_err(|error| unreadable(error.to_string()))
     }
 
-    /// Waits for more bytes and says how many came; may be dropped without losing any.
+    /// Waits for more bytes and returns their number. Cancel-safe.
     ///
     /// # Errors
-    /// When the server closed the connection or it broke.
+    /// When the connection is closed or fails.
     pub(crate) async fn read(&mut self) -> Result<usize, ConnectorError> {
         match self.stream.read_buf(self.frames.space(READ)).await {
             Ok(0) => Err(connection("the server closed the connection")),
@@ -292,7 +292,7 @@ pub(crate) async fn until_shutdown(login: &Login) {
     }
 }
 
-/// The server did not answer in time.
+/// Returns the error for a response timeout.
 pub(crate) fn silent(login: &Login, within: Duration) -> ConnectorError {
     connection(format!("{login:?} did not respond within {} ms", within.as_millis()))
 }
@@ -313,7 +313,7 @@ pub(crate) fn text_row(body: Bytes) -> Result<TextRow, ConnectorError> {
     Ok(row)
 }
 
-/// What an `ErrorResponse` says.
+/// Parses an `ErrorResponse`.
 pub(crate) fn server_error(doing: &str, body: Bytes) -> ServerError {
     let mut cursor = Cursor::new(body);
     let (mut sqlstate, mut message) = (String::new(), String::new());

@@ -37,7 +37,7 @@ impl Attribute {
     }
 }
 
-/// The files of a table. Every rewrite and every `TRUNCATE` gives it a new `file`.
+/// The files of a table. Every rewrite and every `TRUNCATE` assigns a new `file`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Storage {
     pub(crate) file: u32,

@@ -1,5 +1,4 @@
-//! What an operator should know of a connector's database, for `highwater doctor`. Nothing is changed
-//! there, and no WAL sender is taken.
+//! The database checks of `highwater doctor`. They change nothing and use no WAL sender.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severity, SourceOffset};
 
@@ -11,10 +10,10 @@ use crate::checks::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::error::code;
 use crate::settings::{Adopt, Settings, SnapshotMode};
 
-/// Looks at the database of a connector with these settings.
+/// Checks a connector's database and returns the findings.
 ///
 /// # Errors
-/// If the database cannot be queried. Everything that would prevent a start is a finding.
+/// If the database cannot be queried. Anything that would prevent a start is a finding instead.
 pub(crate) async fn examine(
     settings: &Settings,
     offset: Option<&SourceOffset>,
@@ -49,12 +48,12 @@ pub(crate) async fn examine(
     );
     findings.extend(of_room(&room, slot.as_ref()));
     let hold = holding.as_ref().map(|held| held.hold(settings.place(), settings.wal_warn, None));
-    // Of a slot that is lost or at risk it is said already.
+    // A slot that is lost or at risk has already been reported.
     findings.extend(hold.filter(|hold| hold.pressing && !is_given_up(slot.as_ref())).map(of_hold));
     // No limit is PostgreSQL's default, and harmless while the slot is read.
     let is_unread = slot.as_ref().is_some_and(|slot| slot.active_pid.is_none());
     findings.extend(holding.as_ref().filter(|_| is_unread).and_then(of_limit));
-    // At a first start the publication is created, which is nobody's concern.
+    // A first start is expected to create the publication, so that is not reported.
     findings.extend(
         plan.statements(settings, &inventory)
             .first()
@@ -126,7 +125,7 @@ fn is_given_up(slot: Option<&Slot>) -> bool {
     matches!(status, Some("lost" | "unreserved"))
 }
 
-/// What `connector show` calls pressing.
+/// Returns the warning for a slot that `connector show` reports as retaining too much WAL.
 fn of_hold(hold: Hold) -> Finding {
     let reason = "if the slot is not read, the server's disk fills or the slot is invalidated";
     Finding::new(Severity::Warning, code::WAL_HELD, hold.says, reason, hold.remedy)

@@ -1,4 +1,4 @@
-//! Letting go of a slot for good: only of our own, and never of one that somebody reads.
+//! Checks that a slot may be dropped: it must belong to this connector and be inactive.
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
@@ -6,10 +6,10 @@ use crate::checks::start_decision::{Server, Slot};
 use crate::error::{code, drop_statement};
 use crate::offset::StoredOffset;
 
-/// Whether a slot is the one that `stored` speaks of and can be dropped.
+/// Checks that `slot` is the slot of the `stored` offset and is not in use.
 ///
 /// # Errors
-/// Why not.
+/// With the reason that the slot must not be dropped.
 pub(crate) fn check(
     name: &str,
     slot: &Slot,
@@ -45,7 +45,7 @@ pub(crate) fn check(
     }
 }
 
-/// Why the stored offset does not speak of this slot.
+/// Returns the reason, if the stored offset belongs to another slot or server.
 fn other_slot(name: &str, stored: &StoredOffset, server: &Server) -> Option<String> {
     let other = stored.slot.as_deref().filter(|slot| *slot != name);
     let elsewhere = stored.system_id.as_deref().filter(|id| *id != server.system_id);

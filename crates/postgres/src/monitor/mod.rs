@@ -23,13 +23,13 @@ use crate::tracking::compare::{Files, Survey};
 /// The limit on one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The least pause between two checks, even if the stream asks for one.
+/// The minimum pause between two checks, even if the stream requests one.
 const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
 /// The results of the checks so far.
 #[derive(Debug, Default)]
 struct Shared {
-    /// `None` without a slot.
+    /// The slot's WAL retention; `None` if the slot does not exist.
     holding: Option<Holding>,
     /// The time since which the slot holds too much WAL.
     above: Option<Instant>,
@@ -70,7 +70,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Starts the checks, with the findings of the task's start. Surveys begin after [`Self::compared`].
+    /// Starts the background checks, seeded with the findings from task startup. Catalog surveys
+    /// begin after [`Self::compared`].
     pub(crate) fn spawn(settings: &Arc<Settings>, findings: Vec<Finding>) -> Self {
         let (shared, wake) = (Arc::<Mutex<Shared>>::default(), Arc::new(Notify::new()));
         shared.lock().warn(findings);
@@ -109,7 +110,7 @@ impl Watch {
         }
     }
 
-    /// Has the next survey taken without waiting for the interval.
+    /// Requests the next survey without waiting for the interval.
     pub(crate) fn hurry(&self) {
         self.shared.lock().is_outdated = true;
         self.wake.notify_one();
@@ -132,7 +133,7 @@ impl Watch {
         shared.warnings.iter().cloned().chain(failure).collect()
     }
 
-    /// Returns what the slot holds.
+    /// Returns the report of the WAL that the slot retains.
     pub(crate) fn hold(&self) -> Option<Hold> {
         let shared = self.shared.lock();
         let above = shared.above.map(|since| since.elapsed().as_secs());

@@ -1,9 +1,9 @@
-//! Debezium's offsets, which a pipeline that is taken over begins with (rule R6).
+//! Reads Debezium's offsets, for a pipeline that is taken over from Debezium (rule R6).
 //!
-//! Debezium stores numbers: `lsn_commit`, the end of the last transaction that was delivered whole;
-//! `lsn_proc` and `lsn`, the last message delivered, and `snapshot` while tables are read
-//! (`PostgresOffsetContext`). It tells the slot of `lsn_commit`, so that the transaction behind
-//! it, of which a part may be in the topics, comes again whole.
+//! Debezium stores numbers (`PostgresOffsetContext`). `lsn_commit` is the end of the last fully
+//! delivered transaction. `lsn_proc` and `lsn` identify the last delivered message. `snapshot` is
+//! set during a snapshot. Debezium confirms `lsn_commit` to the slot, so the next transaction is
+//! resent in full, although part of it may already be in the topics.
 
 use highwater_connector::SourceOffset;
 
@@ -31,27 +31,28 @@ const FIELDS: &[&str] = &[
     "incremental_snapshot_last_processed_key",
 ];
 
-/// And how those begin that are named after a table.
+/// The prefix of Debezium's per-table offset fields.
 const OF_TABLES: &str = "transaction_data_collection_order_";
 
-/// The fields that one of Debezium's offsets may have.
+/// Returns the valid field names of a Debezium offset.
 pub(crate) fn fields(offset: &SourceOffset) -> Vec<&str> {
     let of_tables =
         offset.0.keys().map(String::as_str).filter(|field| field.starts_with(OF_TABLES));
     FIELDS.iter().copied().chain(of_tables).collect()
 }
 
-/// Whether an offset is Debezium's: its positions are numbers, ours are texts and it says its form.
+/// Returns true if Debezium wrote the offset. Its LSNs are numbers, whereas Highwater writes
+/// strings and a version field.
 pub(crate) fn is_debeziums(offset: &SourceOffset) -> bool {
     let numbers = ["lsn", "lsn_proc", "lsn_commit"];
     let ours = offset.0.contains_key("v") || offset.text("lsn").is_some();
     !ours && numbers.iter().any(|field| offset.number(field).is_some())
 }
 
-/// The position below which every transaction was delivered.
+/// Returns the LSN before which every transaction was delivered.
 ///
 /// # Errors
-/// Why there is none.
+/// When Debezium's snapshot is unfinished, or the offset has no LSN.
 pub(crate) fn position(offset: &SourceOffset) -> Result<Lsn, &'static str> {
     let flag = |field: &str| offset.0.get(field).and_then(serde_json::Value::as_bool) == Some(true);
     let reading = offset.0.get("snapshot").is_some_and(|snapshot| !snapshot.is_null());

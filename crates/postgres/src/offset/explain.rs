@@ -1,4 +1,4 @@
-//! The stored offset in words.
+//! Explains a stored offset to an operator.
 
 use crate::offset::{Partial, State, StoredOffset};
 
@@ -6,7 +6,8 @@ const UNFINISHED: &str =
     "The snapshot is unfinished; it resumes after the last row written to the log.";
 
 impl StoredOffset {
-    /// Sentences for an operator: what is safe, what comes again, and whose position it is.
+    /// Returns sentences that say what was delivered, what will be delivered, and which slot the
+    /// offset belongs to.
     pub(crate) fn explain(&self) -> Vec<String> {
         let mut said = match self.state {
             State::Intent => {

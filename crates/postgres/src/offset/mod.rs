@@ -1,18 +1,19 @@
-//! The stored offset: what it says, and the cheap positions of which it is made.
+//! The stored offset, and the lightweight position that each record carries.
 //!
-//! Flat and primitive, as Kafka Connect wants it:
+//! The offset is a flat map of primitives, as Kafka Connect requires. "Safe" means durable in the
+//! log.
 //!
 //! | Field | Meaning |
 //! |---|---|
-//! | `v` | form of the offset: 2 with `tables`, otherwise 1 |
+//! | `v` | format version: 2 with `tables`, otherwise 1 |
 //! | `state` | see [`State`] |
-//! | `slot`, `system_id`, `timeline`, `database` | whose position it is |
-//! | `lsn` | every transaction whose commit record starts below it is safe |
-//! | `commit_lsn`, `event_index` | a transaction of which so many events are safe |
+//! | `slot`, `system_id`, `timeline`, `database` | the slot and server of the position |
+//! | `lsn` | every transaction whose commit record starts before it is safe |
+//! | `commit_lsn`, `event_index` | a partly safe transaction, and its number of safe events |
 //! | `standby` | true if the position was read from a standby |
-//! | `publication` | `oid:xmin` of the publication; in form 1, JSON text that also names every table |
-//! | `tables` | the records of the state topic that count, as a [`StateMark`] |
-//! | `snapshot` | form 1 only: JSON text with the progress of every table |
+//! | `publication` | `oid:xmin` of the publication; in version 1, JSON that also names every table |
+//! | `tables` | the covered records of the state topic, as a [`StateMark`] |
+//! | `snapshot` | version 1 only: JSON text with the progress of every table |
 //!
 //! Any other field is kept and written back.
 
@@ -29,10 +30,10 @@ use crate::lsn::Lsn;
 use crate::table_name::TableName;
 use crate::xid::Horizon;
 
-/// How far the connector has come.
+/// The phase that the connector has reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum State {
-    /// A slot is about to be made (rule P3).
+    /// A slot is about to be created (rule P3).
     Intent,
     /// Tables are being read.
     Snapshot,
@@ -41,7 +42,7 @@ pub(crate) enum State {
     Streaming,
     /// Tables are being read under `snapshot.mode=initial_only`, which keeps no slot.
     SnapshotOnly,
-    /// That snapshot is complete.
+    /// The `initial_only` snapshot is complete.
     Complete,
 }
 
@@ -62,14 +63,14 @@ impl State {
     }
 }
 
-/// Says which records of the state topic an offset covers (rule P9).
+/// Identifies the records of the state topic that an offset covers (rule P9).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StateMark {
-    /// A random number. Records of another epoch are void.
+    /// A random number. Records of another epoch are ignored.
     pub(crate) epoch: u64,
-    /// The last record that counts.
+    /// The sequence number of the last covered record.
     pub(crate) sequence: u64,
-    /// The number of entries that those records leave, which reveals a lost record.
+    /// The number of entries after applying those records. A mismatch reveals a lost record.
     pub(crate) entries: usize,
     /// The transaction snapshot in which the tables had that state.
     pub(crate) horizon: Horizon,
@@ -94,30 +95,28 @@ impl StateMark {
     }
 }
 
-/// The progress of one table's snapshot in an offset of form 1.
+/// The progress of one table's snapshot in a version 1 offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TableProgress {
-    /// The table.
     pub(crate) table: TableName,
-    /// The point of the snapshot that read it, once that has begun; its changes that were
-    /// committed before are part of the snapshot.
+    /// The LSN of the table's snapshot, once that has started. The snapshot contains the changes
+    /// committed before it.
     pub(crate) point: Option<Lsn>,
-    /// Whether it was read to its end.
+    /// Whether the table was read completely.
     pub(crate) done: bool,
 }
 
-/// A stored offset, read.
+/// A parsed source offset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StoredOffset {
-    /// See [`State`].
     pub(crate) state: State,
-    /// The slot it was read from.
+    /// The slot that the position was read from.
     pub(crate) slot: Option<String>,
     /// `system_identifier` of the server.
     pub(crate) system_id: Option<String>,
     /// Timeline of the server.
     pub(crate) timeline: Option<u32>,
-    /// The database.
+    /// The slot's database.
     pub(crate) database: Option<String>,
     /// Whether the server was a standby, which can change its timeline while it is read.
     pub(crate) is_standby: bool,
@@ -125,39 +124,39 @@ pub(crate) struct StoredOffset {
     pub(crate) publication: Option<String>,
     /// `None` until the state of the tables is stored.
     pub(crate) tables: Option<StateMark>,
-    /// Every transaction whose commit record starts below it is safe.
+    /// Every transaction whose commit record starts before this LSN is durable in the log.
     pub(crate) lsn: Lsn,
-    /// A transaction of which so many events are safe, by the start of its commit record.
+    /// The next transaction, if some of its events are durable.
     pub(crate) partial: Option<Partial>,
-    /// The tables of the snapshot in an offset of form 1.
+    /// The snapshot progress of each table in a version 1 offset.
     pub(crate) snapshot: Vec<TableProgress>,
     /// Fields that this connector does not know.
     pub(crate) rest: Map<String, Value>,
 }
 
-/// A transaction that is safe in part.
+/// A transaction of which only the first events are durable in the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Partial {
-    /// Where its commit record starts.
+    /// The LSN at which the commit record starts.
     pub(crate) commit_lsn: Lsn,
-    /// How many of its events are safe.
+    /// The number of durable events.
     pub(crate) event_index: u64,
 }
 
-/// Why an offset cannot be read.
+/// An error in parsing an offset.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum OffsetError {
     /// Written by a later release.
     #[error("the offset has format version {0}; this release supports versions 1 and 2")]
     Version(i64),
-    /// A field has a value that it cannot have.
+    /// A field has an invalid value.
     #[error("field {field} is {value}; {right}")]
     Field {
-        /// Its name.
+        /// The field's name.
         field: &'static str,
-        /// What it holds.
+        /// The invalid value.
         value: String,
-        /// What it should hold.
+        /// A description of the valid values.
         right: &'static str,
     },
 }
@@ -180,10 +179,10 @@ pub(crate) const FIELDS: [&str; 13] = [
 ];
 
 impl StoredOffset {
-    /// Reads an offset. Only `lsn` must be there, and not in an intent.
+    /// Parses an offset. Only `lsn` is required, and an intent may omit it.
     ///
     /// # Errors
-    /// When a field cannot be read.
+    /// When a field or the format version is invalid.
     pub(crate) fn read(offset: &SourceOffset) -> Result<Self, OffsetError> {
         if debezium::is_debeziums(offset) {
             return Self::taken_over(offset);
@@ -216,13 +215,13 @@ impl StoredOffset {
         })
     }
 
-    /// What one of Debezium's says; it names no server.
+    /// Converts a Debezium offset, which has no server identity.
     fn taken_over(offset: &SourceOffset) -> Result<Self, OffsetError> {
         let lsn = debezium::position(offset).map_err(|why| wrong(offset, "lsn", why))?;
         Ok(Self { lsn, ..Self::default() })
     }
 
-    /// The offset to store.
+    /// Serializes the offset for storage.
     pub(crate) fn write(&self) -> SourceOffset {
         let mut offset = self.fixed();
         finish(&mut offset, self.lsn, self.partial);
@@ -232,13 +231,13 @@ impl StoredOffset {
         offset
     }
 
-    /// Returns the catalog rows that an offset of form 1 lists for each table. The publication's own
+    /// Returns the catalog rows that a version 1 offset lists for each table. The publication's own
     /// row is under the empty name.
     pub(crate) fn listed_rows(&self) -> Option<HashMap<String, String>> {
         serde_json::from_str(self.publication.as_deref()?).ok()
     }
 
-    /// All fields but those that change with each record.
+    /// Returns the fields that do not change with each record.
     fn fixed(&self) -> SourceOffset {
         let mut offset = SourceOffset(self.rest.clone());
         offset.set("v", if self.tables.is_some() || self.state.is_slotless() { 2 } else { 1 });
@@ -364,7 +363,7 @@ fn snapshot_text(tables: &[TableProgress]) -> String {
     Value::Object(tables.iter().map(entry).collect()).to_string()
 }
 
-/// Makes the positions of records: two numbers beside what does not change.
+/// Creates the positions of records, which share the constant fields of the offset.
 #[derive(Clone, Debug)]
 pub(crate) struct Positions(Arc<SourceOffset>);
 
@@ -388,7 +387,7 @@ struct PgPosition {
     partial: Option<Partial>,
 }
 
-/// What positions are compared by: the safe LSN, then the transaction that is safe in part.
+/// A comparable stream position: the durable LSN, then the partly durable transaction.
 pub(crate) type Reached = (Lsn, Option<Partial>);
 
 impl Position for PgPosition {

@@ -20,7 +20,7 @@ use crate::schema::table_schema::{Table, TableFacts};
 use crate::table_name::TableName;
 use crate::tracking::Tracker;
 
-/// The place and time that the records of a snapshot carry.
+/// The position and time that the records of a snapshot carry.
 #[derive(Clone, Debug)]
 pub(crate) struct Stamp {
     lsn: Lsn,
@@ -87,7 +87,7 @@ impl Delivery {
         }
     }
 
-    /// Flushes, and has the offset stored before anything else is written.
+    /// Flushes, and requires the offset to be stored before anything else is written.
     pub(crate) fn checkpoint(&mut self, items: &mut Vec<SourceItem>) {
         self.flush(items);
         self.must_store = true;
@@ -198,7 +198,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Readers of a table's topic know no marks.
+    /// Writes a snapshot mark or a DDL record on a trail. Per-table topics get none, because their
+    /// consumers do not expect them.
     fn mark(
         &mut self,
         table: &Table,

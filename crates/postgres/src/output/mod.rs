@@ -1,4 +1,4 @@
-//! Hands snapshot rows and streamed changes to the change model, which makes the records. No I/O.
+//! Passes snapshot rows and streamed changes to the change model, which builds the records. No I/O.
 
 pub(crate) mod delivery;
 pub(crate) mod row;
@@ -67,7 +67,7 @@ pub(crate) fn format(settings: &Settings) -> Format {
     }
 }
 
-/// Makes one task's records. The snapshot passes it on to the stream.
+/// Builds one task's records. The snapshot passes it on to the stream.
 #[derive(Debug)]
 pub(crate) struct Output {
     /// All versions of the captured tables.
@@ -76,9 +76,9 @@ pub(crate) struct Output {
     pub(crate) modes: Option<ValueModes>,
     /// The limit on a record's key and value together, in bytes.
     pub(crate) record_limit: usize,
-    /// Whether undeliverable rows are passed over (rule R5).
+    /// Whether undeliverable rows are skipped (rule R5).
     pub(crate) is_tolerant: bool,
-    /// Rows that were passed over, and are still to be reported to the worker.
+    /// Skipped rows that have not been reported to the worker yet.
     pub(crate) skipped: Vec<SkippedRow>,
     pub(crate) settings: Arc<Settings>,
     records: RecordFactory,
@@ -86,7 +86,7 @@ pub(crate) struct Output {
     pub(crate) topics: TopicRegistry,
     schema_topic: Arc<str>,
     database: String,
-    /// The stand-in for a table in the source block of a message.
+    /// The placeholder table in the `source` block of a logical decoding message.
     message_table: Option<TableSchema>,
 }
 
@@ -126,7 +126,7 @@ impl Output {
         self.records.generation = generation;
     }
 
-    /// Returns true if a row can be passed over, by tolerance or by an operator's permission.
+    /// Returns true if a row can be skipped, by error tolerance or by an operator's permission.
     pub(crate) fn may_skip_rows(&self) -> bool {
         self.is_tolerant || !self.settings.options.skips.is_empty()
     }
@@ -273,7 +273,7 @@ impl Output {
             record.key.clone_from(&key);
             record.hw.clone()
         });
-        // Debezium's consumers know no gap records.
+        // Debezium's consumers do not expect gap records.
         if self.is_per_table() {
             out.truncate(from);
         }

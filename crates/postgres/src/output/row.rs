@@ -9,7 +9,7 @@ use crate::pgoutput::{self, OldTuple, Tuple};
 use crate::schema::key_order::Key;
 use crate::schema::table_schema::Table;
 
-/// Why a row cannot be delivered.
+/// The reason that a row cannot be delivered.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum RowError {
     #[error("the value of column {0:?} is not valid UTF-8")]

@@ -1,4 +1,5 @@
-//! Makes Debezium's records that are not row changes: heartbeats, metadata, notifications and messages.
+//! Builds Debezium's records that are not row changes: heartbeats, metadata, notifications and
+//! messages.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Messages are read as the manual lays them out; anything else is an error, never a panic.
+//! Tests that messages decode as the manual specifies, and that other input is an error, never a
+//! panic.
 
 use proptest::prelude::*;
 

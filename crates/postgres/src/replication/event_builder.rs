@@ -1,9 +1,9 @@
-//! From the messages of the stream to records, without any I/O.
+//! Converts the messages of the stream to records. No I/O.
 //!
-//! The builder counts the events of each transaction, skips those that a stored offset covers,
-//! holds one record back so that the last one can bear the count, and gives each record the
-//! position that holds once it is safe. The same messages give the same records with the same
-//! identities, wherever it begins.
+//! The builder counts the events of each transaction and skips those that a stored offset covers.
+//! It holds one record back, so that the last record can carry the count. Each record gets the
+//! position that applies once the record is durable. The same messages produce the same records
+//! with the same identities, wherever the builder starts.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -42,20 +42,20 @@ pub(crate) const LANE: &str = "pg";
 /// The name under which transaction metadata counts logical decoding messages.
 const MESSAGES: &str = "LOGICAL_DECODING_MESSAGE";
 
-/// A transaction whose messages are coming.
+/// The transaction that is being received.
 #[derive(Debug)]
 struct Open {
     commit_lsn: Lsn,
-    /// The same as position text.
+    /// `commit_lsn` as sortable text.
     position: String,
     time: PgTime,
     xid: u32,
     xid_text: String,
-    /// Events so far.
+    /// The number of events so far.
     index: u64,
-    /// Events that a stored offset covers.
+    /// The number of events that a stored offset covers.
     skip: u64,
-    /// Whether a record of it was yielded that does not end it.
+    /// Whether a record that does not end the transaction was yielded.
     has_records: bool,
     /// Counts the events, if transaction metadata is on.
     metadata: Option<Transaction>,
@@ -111,7 +111,8 @@ pub(crate) struct EventBuilder {
     pub(super) changes: ChangeLog,
     /// Set when the stream shows a table that the stored state does not.
     pub(super) wants_survey: bool,
-    /// Set by [`Self::apply`] instead of taking a message. The caller must answer and apply it again.
+    /// Set when [`Self::apply`] needs a key comparison by the server. The caller must supply the
+    /// answer and apply the message again.
     pub(super) question: Option<Question>,
     /// Whether each key of the current message sorts after its bound.
     pub(super) answers: Vec<(Key, bool)>,
@@ -152,10 +153,10 @@ impl EventBuilder {
         }
     }
 
-    /// Takes one message at `lsn` and adds what it gives to `out`.
+    /// Processes one message at `lsn` and appends its records to `out`.
     ///
     /// # Errors
-    /// When the message does not belong here, or gives something that cannot be delivered.
+    /// When the message is unexpected, or its row cannot be delivered.
     pub(crate) fn apply(
         &mut self,
         message: &Message,
@@ -191,7 +192,7 @@ impl EventBuilder {
         }
     }
 
-    /// Takes the shape of a table, with what the catalog adds.
+    /// Registers a table's definition, with the facts from the catalog.
     pub(crate) fn relation(&mut self, relation: Relation, facts: RelationFacts) {
         let (oid, mut known) = (relation.oid, Known::new(relation, facts));
         if let Some(old) = self.relations.remove(&oid) {
@@ -203,12 +204,12 @@ impl EventBuilder {
         self.described = Some(oid);
     }
 
-    /// Has every relation attributed again, after the stored state changed.
+    /// Clears the cached capture decision of every relation, after the stored state changed.
     pub(super) fn forget_attributions(&mut self) {
         self.relations.values_mut().for_each(|known| known.is_captured = None);
     }
 
-    /// Takes a row message of this size whose end was cut off because it was above the bound.
+    /// Processes a message of `size` bytes that was truncated because it exceeded the size limit.
     ///
     /// # Errors
     /// When it belongs to a table whose changes are delivered, and errors are not tolerated.
@@ -246,10 +247,10 @@ impl EventBuilder {
         self.emit(&table, Err(RowError::TooLarge(size, Some(values))), commit.lsn, out)
     }
 
-    /// The server says that everything below `lsn` was sent.
+    /// Advances the position when the server reports that it sent everything before `lsn`.
     ///
     /// # Errors
-    /// When a transaction that was delivered in part did not come.
+    /// When a partly delivered transaction was not resent.
     pub(crate) fn reached(&mut self, lsn: Lsn) -> Result<(), ConnectorError> {
         if self.open.is_some() || lsn <= self.floor() {
             return Ok(());
@@ -263,21 +264,21 @@ impl EventBuilder {
         }
     }
 
-    /// The position to store while idle (rule P1): no transaction is begun and unfinished, and
-    /// `stored` covers every record that was yielded.
+    /// Returns the position to store while idle (rule P1), if no transaction is open and `stored`
+    /// covers every yielded record.
     pub(crate) fn idle(&self, stored: Reached) -> Option<Arc<dyn Position>> {
         let covered = self.yielded.is_none_or(|yielded| yielded <= stored);
         let is_due = self.is_between_transactions() && covered && self.delivery.at > stored;
         is_due.then(|| self.delivery.tracker.position(self.delivery.at))
     }
 
-    /// Gives what is held back, when nothing more will come: it is not the last of its
+    /// Yields the held-back record when no more messages will arrive. The record does not end its
     /// transaction.
     pub(crate) fn give_up(&mut self, out: &mut Vec<SourceItem>) {
         self.release(out);
     }
 
-    /// Returns the position of the commit of the transaction that is begun and unfinished.
+    /// Returns the commit LSN of the open transaction.
     pub(crate) fn open_commit(&self) -> Option<Lsn> {
         self.open.as_ref().map(|open| open.commit_lsn)
     }
@@ -290,12 +291,12 @@ impl EventBuilder {
         format!("{}{}", if names.len() > 1 { "one of " } else { "" }, list(names.into_iter()))
     }
 
-    /// Returns true if the log holds no part of a transaction that an offset covers.
+    /// Returns true if no transaction is open or partly delivered.
     pub(crate) const fn is_between_transactions(&self) -> bool {
         self.open.is_none() && self.delivery.at.1.is_none()
     }
 
-    /// Everything below was yielded.
+    /// Returns the LSN before which every transaction was yielded.
     pub(crate) const fn floor(&self) -> Lsn {
         self.delivery.at.0
     }
@@ -309,8 +310,8 @@ impl EventBuilder {
             return Err(unreadable("received BEGIN inside another transaction"));
         }
         let skip = match self.delivery.at.1 {
-            // The server sends no transaction below the position that was asked for; if it does,
-            // all of it is safe.
+            // The server sends no transaction from before the requested position. If it does, all
+            // its events are already durable.
             _ if commit_lsn < self.floor() => u64::MAX,
             Some(partial) if partial.commit_lsn < commit_lsn => return Err(vanished(partial)),
             Some(partial) if partial.commit_lsn == commit_lsn => partial.event_index,
@@ -357,7 +358,7 @@ impl EventBuilder {
         let has_end = end.is_some();
         out.extend(end.map(SourceItem::Record));
         let Some(mut last) = self.pending.take() else {
-            // A record must end the transaction, if only one of the state topic.
+            // Some record must end the transaction, so force one on the state topic.
             if open.has_records || has_end {
                 tracker.header_mut();
             }
@@ -449,7 +450,8 @@ impl EventBuilder {
         self.emit(&table, op, lsn, out)
     }
 
-    /// A row that moves from a key that a snapshot has not delivered arrives without its TOASTed values.
+    /// Schedules a re-read of a row that moved from a key that the snapshot has not delivered. Such
+    /// a row arrives without its TOASTed values.
     fn check_move(&mut self, table: &Table, op: &Event<'_>, may_lack_row: bool) {
         let tracker = &mut self.delivery.tracker;
         if !may_lack_row
@@ -483,7 +485,8 @@ impl EventBuilder {
             self.attribute(oid, described, commit)?;
         }
         let known = self.known(oid)?;
-        // The topic of a table has no marks that void an interrupted snapshot, so nothing is left out.
+        // A per-table topic has no marks that invalidate an interrupted snapshot, so no change is
+        // omitted there.
         let is_in_snapshot =
             known.uncovered(commit.lsn) == Uncovered::None && !self.delivery.output.is_per_table();
         if known.is_captured != Some(true)
@@ -577,7 +580,8 @@ impl EventBuilder {
         let Known { relation, name, facts, .. } = &*known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
         output.topic(name)?;
-        // Under FULL the key comes from today's catalog. A transaction from before a new key keeps the old.
+        // Under FULL the key comes from the current catalog. A transaction that predates a new key
+        // keeps the old key.
         let stored_key =
             tracker.table(oid).filter(|it| it.first_seen.is_none()).map(|it| it.key_names());
         let has_new_key = stored_key.is_some_and(|mut key| {
@@ -618,7 +622,8 @@ impl EventBuilder {
         }
         let mut table = output.table(name.clone(), &description, Some(relation), &table_facts)?;
         table.has_narrow_partition = known.has_narrow_partition;
-        // A key from today's catalog may differ after a restart, so it must not make an event.
+        // A key from the current catalog may differ after a restart, so it must not produce an
+        // event.
         let is_event = |before: &Arc<TableDescription>| {
             flags_key(relation) || !has_same_columns(before, &description)
         };
@@ -633,7 +638,7 @@ impl EventBuilder {
         Ok(table)
     }
 
-    /// Counts one event, and makes its records unless a stored offset covers it.
+    /// Counts one event, and builds its records unless a stored offset covers it.
     fn emit(
         &mut self,
         table: &Table,
@@ -673,7 +678,7 @@ impl EventBuilder {
         }
     }
 
-    /// Takes a logical decoding message that ends at `lsn`.
+    /// Processes a logical decoding message that ends at `lsn`.
     fn message(
         &mut self,
         is_transactional: bool,

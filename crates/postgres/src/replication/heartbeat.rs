@@ -12,7 +12,8 @@ use crate::output::delivery::Delivery;
 use crate::settings::Settings;
 use crate::snapshot::Background;
 
-/// The least pause after the query failed, so that a wrong password does not lock the account (rule R8).
+/// The minimum pause after the query failed, so that a wrong password does not lock the account
+/// (rule R8).
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
 /// The heartbeats of a stream.

@@ -17,20 +17,21 @@ use crate::pgoutput::{Decoder, Message};
 use crate::settings::Settings;
 use crate::table_name::{literal, quoted};
 
-/// Room for what a message has beside a record's own bytes: headers, and nulls of key tuples.
+/// The allowance, in bytes, for message overhead beyond the record limit: headers, and the nulls of
+/// key tuples.
 const FRAME_SLACK: usize = 64 * 1024;
 
-/// The next thing that the stream says.
+/// One event of the replication stream.
 #[derive(Debug)]
 pub(super) enum Event {
     Message(Lsn, Message),
-    /// The beginning of a row message of this size, which is above the record limit.
+    /// The full size and the start of a row message that exceeds the record limit.
     Cut(usize, Bytes),
     /// Everything below this position was sent.
     Reached(Lsn),
 }
 
-/// The server's abilities that shape the stream.
+/// The protocol options of the replication stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Protocol {
     /// Whether transactions are sent while they are in progress (PostgreSQL 14 and later).
@@ -111,7 +112,7 @@ impl Input {
         Ok(())
     }
 
-    /// Has the next call return this event again.
+    /// Puts an event back, so that [`Self::next`] returns it again.
     pub(super) fn unread(&mut self, event: Event) {
         self.unread = Some(event);
     }

@@ -14,7 +14,7 @@ use crate::pgoutput::PgTime;
 /// A transaction that is sent this long after its commit is part of a backlog, in microseconds.
 const BACKLOG_LAG_US: i64 = 200_000;
 
-/// The pause in which a backlog collects in the sockets.
+/// The pause during which a backlog accumulates in the socket buffers.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(8);
 
 /// The sockets count as empty after an interval with fewer than [`FULL_INTERVAL_BYTES`].
@@ -27,7 +27,7 @@ const BURST: u32 = 8;
 /// After a read of this many bytes, more data is probably waiting. A TLS record is as large.
 const LARGE_READ_BYTES: usize = 16 * 1024;
 
-/// See the module.
+/// Chooses the pause between two reads of the replication connection.
 #[derive(Debug)]
 pub(super) struct ReadPacer {
     /// False for a Unix socket, which holds too few messages for a long pause.
@@ -44,7 +44,8 @@ impl ReadPacer {
         Self { is_tcp, has_backlog: false, interval: None, small_reads }
     }
 
-    /// Takes note of the body of a CopyData message. On a standby, replay lag and clock skew count as a backlog.
+    /// Updates the backlog estimate from the body of a CopyData message. On a standby, replay lag
+    /// and clock skew count as a backlog.
     #[inline]
     pub(super) fn observe(&mut self, body: &[u8]) {
         let time =
@@ -61,7 +62,7 @@ impl ReadPacer {
         }
     }
 
-    /// Returns the pause after a read of so many bytes.
+    /// Returns the pause after a read of `read` bytes.
     pub(super) fn pause(&mut self, read: usize, now: Instant) -> Duration {
         let (start, before) = self.interval.take().unwrap_or((now, 0));
         if !(self.has_backlog && self.is_tcp) {

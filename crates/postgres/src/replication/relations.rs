@@ -24,7 +24,8 @@ pub(super) struct Known {
     pub(super) first: Option<FirstSnapshot>,
     /// Its current version, once a change has needed it.
     pub(super) table: Option<Arc<Table>>,
-    /// The transaction from which today's key applies, while an older one is still used.
+    /// The transaction from which the catalog's current key applies, while an older key is still
+    /// used.
     pub(super) key_pending: Option<u32>,
     pub(super) has_narrow_partition: bool,
     /// The tables whose column rules reach it, as of its last attribution.
@@ -37,7 +38,7 @@ pub(super) struct Known {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Uncovered<'a> {
     None,
-    /// Those up to a key. They were read before the commit, and the others after it.
+    /// The rows up to a key. They were read before the commit, and the other rows after it.
     Through(&'a KeyOrder, &'a Key),
     All,
 }

@@ -40,7 +40,7 @@ pub(super) struct Spool {
     limit: u64,
     bytes: u64,
     transactions: HashMap<u32, Spooled>,
-    /// The transaction whose messages are arriving, and those that are not written yet.
+    /// The transaction whose messages are arriving. `buffer` holds those that are not written yet.
     current: Option<u32>,
     buffer: BytesMut,
 }
@@ -57,7 +57,7 @@ impl Spool {
         }
     }
 
-    /// Returns true between the start and the stop of a part of a transaction.
+    /// Returns true inside a streamed block of a transaction.
     #[inline]
     pub(super) const fn is_receiving(&self) -> bool {
         self.current.is_some()
@@ -154,7 +154,7 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Returns the next message as the server sends it outside of a streamed part.
+    /// Returns the next message in the form that it has outside a streamed block.
     pub(super) async fn next(&mut self) -> io::Result<Option<Wal>> {
         while self.fill(HEAD).await? {
             let (is_whole, number) = (self.buffer.get_u8() == 1, self.buffer.get_u64());

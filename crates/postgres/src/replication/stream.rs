@@ -41,7 +41,8 @@ const CATALOG_IDLE: Duration = Duration::from_secs(2);
 /// The pause of a poll while the stream waits for a stored offset or for a snapshot's reader.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The records after which a poll returns. So few are still in the processor's cache when they are sent.
+/// The number of records after which a poll returns. A batch this small is still in the CPU cache
+/// when it is sent.
 const POLL_RECORDS: usize = 512;
 
 /// The recent table changes that the status shows.
@@ -61,7 +62,7 @@ pub(crate) struct Stream {
     store: Arc<dyn TaskStore>,
     input: Input,
     engine: EventBuilder,
-    /// With the time of the last query.
+    /// The catalog connection, with the time of its last query.
     catalog: Option<(Catalog, Instant)>,
     signals: Signals,
     /// Debezium's signal topic.
@@ -256,7 +257,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Does what may happen only between two transactions.
+    /// Runs the work that is allowed only between transactions: surveys, signals, heartbeats and
+    /// snapshot steps.
     async fn take_turn(
         &mut self,
         watch: &mut Watch,
@@ -334,8 +336,8 @@ impl Stream {
         Ok(())
     }
 
-    /// The server converts values before it sends them, so only skipping the transaction gets past one
-    /// that it cannot convert.
+    /// Adds the remedy to a conversion error. The server converts values before it sends them, so
+    /// only skipping the transaction gets past a value that it cannot convert.
     fn with_remedy(&self, mut error: ConnectorError) -> ConnectorError {
         if error.code != code::VALUE || !error.what.starts_with("streaming: ") {
             return error;
@@ -368,7 +370,7 @@ impl Stream {
         self.input.reader.acknowledge(self.stored.0);
     }
 
-    /// Ends the stream in order.
+    /// Closes the stream gracefully.
     pub(crate) async fn stop(mut self) {
         self.input.reader.stop().await;
     }

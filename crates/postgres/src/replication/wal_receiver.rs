@@ -1,6 +1,7 @@
-//! Reads the stream in the background: keepalives are answered whatever the task is doing.
+//! Reads the replication stream in the background, so that keepalives are answered while the task
+//! is busy.
 //!
-//! The status that goes out repeats the last stored position and nothing else (rule P1).
+//! Status updates confirm only the last stored position (rule P1).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,31 +25,32 @@ use crate::output::now_us;
 use crate::pgoutput::PgTime;
 use crate::settings::Settings;
 
-/// Batches that wait for the task at most: while one does, the next grows with what is read.
+/// The maximum number of batches queued for the task. While one waits, the next batch keeps
+/// growing.
 const WAITING: usize = 1;
 
-/// Bytes of messages in a batch from which on no more is read into it.
+/// The batch size, in bytes, at which reading pauses.
 const BATCH: usize = 512 * 1024;
 
-/// The pause before an answer that the server asked for.
+/// The pause before replying to a keepalive that requests a reply.
 const ANSWER_PAUSE: Duration = Duration::from_millis(5);
 
-/// Silence beyond some status intervals and this means that the server is gone: it is asked for
-/// a sign of life with every status.
+/// The receive timeout, in addition to three status intervals. Every periodic status update
+/// requests a reply, so a longer silence means that the server is unreachable.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// What the server sent.
+/// A message of the replication stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Wal {
-    /// One message of the plugin, which stands at this LSN.
+    /// One pgoutput message and its LSN.
     Data { lsn: Lsn, payload: Bytes },
-    /// The beginning of one above the bound.
+    /// The full size and the start of a message that exceeds the size limit.
     Cut { size: usize, prefix: Bytes },
     /// Everything below this LSN was sent.
     Reached(Lsn),
 }
 
-/// The task's end of the reader.
+/// The task's handle to the background reader.
 #[derive(Debug)]
 pub(crate) struct Reader {
     batches: mpsc::Receiver<Result<Vec<Wal>, ConnectorError>>,
@@ -58,7 +60,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Reads a session that streams. `stored` is what is safe already.
+    /// Starts reading a streaming session. `stored` is the position that is already durable.
     pub(crate) fn spawn(session: Session, stored: Lsn, settings: Arc<Settings>) -> Self {
         let (sender, batches) = mpsc::channel(WAITING);
         let (stored, receiver) = watch::channel(stored);
@@ -78,17 +80,17 @@ impl Reader {
                 // The connection closes at once, even if the task is not taking batches.
                 let Pump { mut batch, .. } = { pump };
                 let _ = sender.send(Ok(batch.take())).await;
-                // Nobody listens any more when the task is gone.
+                // The send fails only if the task has been dropped.
                 let _ = sender.send(Err(error)).await;
             }
         });
         Self { batches, stored: Some(stored), work }
     }
 
-    /// The next batch, or nothing when none came in time.
+    /// Returns the next batch, which is empty if none arrives within `wait`.
     ///
     /// # Errors
-    /// When the stream ended.
+    /// When the stream has ended.
     pub(crate) async fn next(&mut self, wait: Duration) -> Result<Vec<Wal>, ConnectorError> {
         if wait.is_zero() {
             return self.batches.try_recv().unwrap_or_else(|_| Ok(Vec::new()));
@@ -100,7 +102,8 @@ impl Reader {
         }
     }
 
-    /// Tells the server that everything below `lsn` is stored. Never goes back.
+    /// Confirms to the server that everything before `lsn` is stored. The confirmed position never
+    /// decreases.
     pub(crate) fn acknowledge(&self, lsn: Lsn) {
         let Some(sender) = &self.stored else { return };
         sender.send_if_modified(|stored| {
@@ -110,7 +113,8 @@ impl Reader {
         });
     }
 
-    /// Ends the stream in order and waits a moment until the server has let go of the slot.
+    /// Closes the stream gracefully, and waits up to two seconds for the server to release the
+    /// slot.
     pub(crate) async fn stop(&mut self) {
         self.batches.close();
         if self.stored.take().is_some()
@@ -128,12 +132,12 @@ struct Pump {
     settings: Arc<Settings>,
     heard: Instant,
     batch: Batch,
-    /// Whether the server has said, since the last change, that it has sent everything and wants no
-    /// answer. It then does not wait for this connection when it shuts down.
+    /// Whether the last message was a keepalive that requested no reply. The server has then sent
+    /// everything, and does not wait for this connection when it shuts down.
     is_caught_up: bool,
 }
 
-/// What was read and the task has not taken.
+/// Received messages that the task has not taken yet.
 #[derive(Default)]
 struct Batch {
     messages: Vec<Wal>,
@@ -170,7 +174,7 @@ type Batches = mpsc::Sender<Result<Vec<Wal>, ConnectorError>>;
 
 impl Pump {
     async fn run(&mut self, batches: &Batches) -> Result<(), ConnectorError> {
-        // The answer that began the stream may have brought more with it.
+        // Messages may have arrived together with the response to `START_REPLICATION`.
         self.collect().await?;
         let mut tick = tokio::time::interval(self.settings.status_interval);
         let mut next_read = Instant::now();
@@ -201,8 +205,8 @@ impl Pump {
         }
     }
 
-    /// A server that shuts down waits until everything is sent and confirmed. That can take as long
-    /// as the log is full, so the connection is closed instead (rule R8).
+    /// Ends the stream if the server is shutting down (rule R8). The server would otherwise wait
+    /// until everything is confirmed, which lasts for as long as the log is full.
     async fn check_shutdown(&mut self) -> Result<(), ConnectorError> {
         if self.batch.is_full() {
             // The server's requests for an answer are not being read.
@@ -217,7 +221,7 @@ impl Pump {
         }
     }
 
-    /// A server that is read from and says nothing, though it is asked, is gone.
+    /// Fails if the server has been silent for too long while the connection was being read.
     fn check_silence(&mut self, listening: bool) -> Result<(), ConnectorError> {
         if !listening {
             self.heard = Instant::now();
@@ -276,7 +280,8 @@ impl Pump {
         ConnectorError::stop(code::PUBLICATION, ErrorKind::Source, what, begin_again(Some(slot)))
     }
 
-    /// An error that decoding meets is met again at every retry, unless the server itself is at fault.
+    /// Converts an error response. A decoding error recurs at every retry, so it is permanent; a
+    /// server failure is retried.
     fn refused(&self, body: Bytes) -> ConnectorError {
         let error = server_error("streaming", body);
         let start_over = begin_again(Some(&self.settings.slot));
@@ -302,13 +307,13 @@ impl Pump {
         self.session.send(&status_update(stored, ask)).await
     }
 
-    /// Says good-bye, and nothing that was not said before.
+    /// Sends CopyDone and Terminate, without confirming a new position.
     async fn end(&mut self) -> Result<(), ConnectorError> {
         let mut out = BytesMut::new();
         frontend::copy_done(&mut out);
         frontend::terminate(&mut out);
         self.session.send(&out).await?;
-        // The server closes once it has let go of the slot.
+        // The server closes the connection once it has released the slot.
         let closing = async {
             while self.session.read().await.is_ok() {
                 while let Ok(Some(_)) = self.session.arrived() {}
@@ -319,7 +324,7 @@ impl Pump {
     }
 }
 
-/// Reads once it is time; may be dropped without losing a byte.
+/// Waits until `next_read`, then reads. Cancel-safe.
 async fn read_after(session: &mut Session, next_read: Instant) -> Result<usize, ConnectorError> {
     if Instant::now() < next_read {
         tokio::time::sleep_until(next_read).await;
@@ -327,8 +332,8 @@ async fn read_after(session: &mut Session, next_read: Instant) -> Result<usize, 
     session.read().await
 }
 
-/// "XLogData (B)" and "Primary keepalive message (B)" of the manual's replication protocol, and
-/// whether an answer is asked for.
+/// Parses "XLogData (B)" or "Primary keepalive message (B)" of the manual's replication protocol.
+/// Also returns whether the server requests a reply.
 pub(crate) fn copy_data(body: Bytes) -> Result<(Wal, bool), ConnectorError> {
     let mut cursor = Cursor::new(body);
     match cursor.u8("message kind")? {
@@ -357,7 +362,8 @@ pub(crate) fn cut(size: usize, prefix: Bytes) -> Result<Wal, ConnectorError> {
     Ok(Wal::Cut { size: size.saturating_sub(25), prefix: cursor.rest() })
 }
 
-/// "Standby status update (F)": written, flushed and applied are all what is stored.
+/// Encodes a "Standby status update (F)". The written, flushed and applied positions are all
+/// `stored`.
 fn status_update(stored: Lsn, ask: bool) -> BytesMut {
     let mut out = BytesMut::with_capacity(39);
     out.put_u8(b'd');

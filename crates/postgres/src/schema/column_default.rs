@@ -1,4 +1,4 @@
-//! Defaults of columns as Debezium puts them into schemas (`PostgresDefaultValueConverter`).
+//! Converts column defaults as Debezium does for its schemas (`PostgresDefaultValueConverter`).
 
 use std::borrow::Cow;
 
@@ -38,18 +38,18 @@ pub(super) fn default_text(facts: &ColumnFacts) -> Option<String> {
     }
 }
 
-/// `nextval('s'::regclass)`, and in parentheses.
+/// Returns true for a function call such as `nextval('s'::regclass)`, optionally in parentheses.
 fn is_call(expression: &str) -> bool {
     let name = expression.strip_prefix('(').unwrap_or(expression);
     let rest = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     rest.len() < name.len() && rest.starts_with('(') && rest.contains(')')
 }
 
-/// What stands between the first two quotes that are no doubled ones, or all of it where there are
-/// none.
+/// Returns the unescaped contents of the first string literal, or the whole expression if it has no
+/// quote.
 fn literal(expression: &str) -> Cow<'_, str> {
     let Some((_, behind)) = expression.split_once('\'') else { return expression.into() };
-    // What follows a doubled quote begins with the second one.
+    // A doubled quote yields an empty piece between its two halves.
     let mut pieces = behind.split('\'').peekable();
     let mut text = pieces.next().unwrap_or_default().to_owned();
     while pieces.next_if_eq(&"").is_some() {
@@ -60,7 +60,8 @@ fn literal(expression: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// A decimal with the column's scale; one with more digits is no default.
+/// Formats a decimal with the column's scale. Returns `None` if it is not a plain decimal, or has
+/// more significant fraction digits.
 fn scaled(text: &str, scale: usize) -> Option<String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = whole.strip_prefix('-').unwrap_or(whole);

@@ -8,13 +8,13 @@ use crate::settings::TypeModes;
 /// A column as the catalog describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ColumnFacts {
-    /// Its own type, as table descriptions name it.
+    /// The column's declared type, as table descriptions name it.
     pub(crate) type_id: String,
     /// The OID of its type, or of the base type of its domain.
     pub(crate) oid: u32,
-    /// The name of that type.
+    /// The name of the type `oid`.
     pub(crate) type_name: String,
-    /// The modifier of that type.
+    /// The modifier of the type `oid`.
     pub(crate) modifier: i32,
     /// Whether it may be NULL.
     pub(crate) optional: bool,
@@ -31,7 +31,7 @@ pub(crate) struct ColumnFacts {
 /// The OID of `money`.
 pub(crate) const MONEY: u32 = 790;
 
-/// text, varchar, bpchar, inet, cidr, macaddr, macaddr8 and the ranges.
+/// The OIDs of text, varchar, bpchar, inet, cidr, macaddr, macaddr8 and the range types.
 const TEXT_TYPES: [u32; 13] =
     [25, 1043, 1042, 869, 650, 829, 774, 3904, 3906, 3908, 3910, 3912, 3926];
 
@@ -108,8 +108,8 @@ impl ColumnFacts {
         usize::try_from(self.modifier - 4).ok().filter(|_| matches!(self.oid, 1042 | 1043))
     }
 
-    /// Returns what a stored description says, for a column that the catalog no longer has with
-    /// that type. `current` is today's column of the same name.
+    /// Builds the facts from a stored description, for a column that the catalog no longer has with
+    /// that type. `current` is the catalog's column of the same name.
     pub(crate) fn described(column: &Column, current: Option<&Self>) -> Self {
         let (oid, modifier) = column.type_id.split_once(':').unwrap_or_default();
         Self {
@@ -146,7 +146,7 @@ pub(crate) const fn json_type(oid: u32) -> &'static str {
     }
 }
 
-/// Returns the same for a domain, by the name of its base type.
+/// Returns the JSON primitive of a domain, given the name of its base type.
 pub(crate) fn domain_json_type(schema: &str, name: &str) -> &'static str {
     match (schema, name) {
         ("" | "pg_catalog", "bool") => "boolean",

@@ -1,7 +1,7 @@
-//! Infers a statement from the difference between two descriptions of a table.
+//! Infers DDL from the difference between two descriptions of a table.
 //!
-//! The stream tells the shape before a row, not the statement behind it; so what stands here is
-//! one way to get from the one shape to the other, marked as inferred.
+//! The stream sends a table's columns, but not the statement that changed them. The result is one
+//! possible statement, and is marked as inferred.
 
 use highwater_connector::{Column, TableDescription};
 

@@ -78,7 +78,8 @@ impl KeyOrder {
         Some(Ordering::Equal)
     }
 
-    /// A domain over an enum has no comparison operators of its own, hence the casts.
+    /// Returns the key's columns as an SQL row value. They are cast because a domain over an enum
+    /// has no comparison operators of its own.
     fn columns(&self) -> String {
         self.row(|column| format!("{}::{}", quoted(&column.name), column.base_type))
     }

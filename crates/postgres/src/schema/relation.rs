@@ -1,4 +1,4 @@
-//! Combines a Relation message with what today's catalog says about its table.
+//! Combines a Relation message with the current catalog facts about its table.
 
 use std::collections::HashMap;
 

@@ -43,7 +43,7 @@ pub(crate) struct Table {
     pub(crate) has_narrow_partition: bool,
     /// The indexes and scales of `money` columns whose text is in the database's own locale.
     pub(crate) local_money: Vec<(usize, i32)>,
-    /// The indexes of the columns that today's catalog declares `NOT NULL`.
+    /// The indexes of the columns that the catalog currently declares `NOT NULL`.
     required: Vec<usize>,
     /// The schema without required columns, for rows from before a `SET NOT NULL`.
     relaxed: OnceLock<TableSchema>,
@@ -187,8 +187,8 @@ fn typed(
     typed
 }
 
-/// Returns the key's columns in the catalog's order. Returns `None` if today's key differs from
-/// the one in the stream, whose flags must then be used.
+/// Returns the key's columns in the catalog's order. Returns `None` if the catalog's key differs
+/// from the one in the stream, whose flags must then be used.
 fn catalog_key(
     columns: &[Column],
     key: &[String],

@@ -157,7 +157,7 @@ pub(super) fn messages(config: &Config) -> Result<Option<NameFilter>, Problem> {
     Ok((given.is_some() || config.flag(DEBEZIUM_DEFAULTS)).then_some(filter))
 }
 
-/// How the types that are text without `debezium.defaults` are delivered.
+/// The formats of the types that are delivered as text without `debezium.defaults`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TypeModes {
     pub(crate) has_hstore_maps: bool,

@@ -5,7 +5,7 @@ use highwater_database::postgres::SslMode;
 
 use super::{RECORD_LIMIT, debezium};
 
-/// The keys that the connector takes.
+/// Returns the definition of all configuration keys.
 pub(crate) fn definition() -> ConfigDef {
     let mut keys = login_keys();
     keys.extend(tls_keys());
@@ -37,8 +37,8 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.dbname": String, None, High;
         /// Connection timeout in milliseconds, 100 to 600000.
         "database.connect.timeout.ms": Int { min: 100, max: 600_000 }, Some("10000"), Medium;
-        /// How long to wait for a response during startup, or for rows during a snapshot, in
-        /// milliseconds, 1000 to 86400000. After the timeout, the task retries.
+        /// Timeout for a response during startup, or for rows during a snapshot, in milliseconds,
+        /// 1000 to 86400000. After the timeout, the task retries.
         "database.answer.timeout.ms": Int { min: 1_000, max: 86_400_000 }, Some("600000"), Low;
         /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server
         /// name in offsets and records. At most 200 letters, digits, '.', '_' and '-'.
@@ -100,9 +100,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Name of the replication slot: at most 63 lower-case letters, digits and '_'. Two
         /// connectors cannot share a slot.
         "slot.name": String, Some("debezium"), High;
-        /// What to do if the slot exists and no offset is stored. Empty: fail. stream: continue
-        /// from the slot's position, without a snapshot. resnapshot: drop the slot and start over.
-        /// Only an unused pgoutput slot of database.dbname is adopted or dropped.
+        /// Action if the slot exists and no offset is stored. Empty: fail. stream: continue from
+        /// the slot's position, without a snapshot. resnapshot: drop the slot and start over. Only
+        /// an unused pgoutput slot of database.dbname is adopted or dropped.
         "slot.adopt": Choice(&["", "stream", "resnapshot"]), Some(""), Medium;
         /// Whether the slot is synchronized to standbys, so that the connector can continue after a
         /// promotion. Needs PostgreSQL 17 or later.
@@ -150,8 +150,8 @@ fn running_keys() -> Vec<ConfigKey> {
         "transaction.spill.max.bytes": Int { min: 0, max: i64::MAX }, Some("4294967296"), Low;
         /// Directory for spilled transactions. Empty: the system's temporary directory.
         "transaction.spill.dir": Path, Some(""), Low;
-        /// How long slot creation waits for open transactions to end, in milliseconds, 1000 to
-        /// 86400000. After the timeout, the task reports the transactions and retries.
+        /// Maximum time that slot creation waits for open transactions to end, in milliseconds,
+        /// 1000 to 86400000. After the timeout, the task reports the transactions and retries.
         "slot.create.timeout.ms": Int { min: 1_000, max: 86_400_000 }, Some("600000"), Low;
         /// Time between two status updates to the server, milliseconds, 100 to 60000; must stay
         /// below the server's wal_sender_timeout.

@@ -1,4 +1,4 @@
-//! The configuration: Debezium's names, and what the values mean here.
+//! Parses and validates the configuration, which uses Debezium's key names.
 
 mod debezium;
 mod keys;
@@ -25,21 +25,21 @@ pub use debezium::UNIMPLEMENTED_KEYS;
 pub(crate) use debezium::{DEFAULTS, TypeModes, options, problems};
 pub(crate) use keys::definition;
 
-/// How the publication comes about.
+/// The values of `publication.autocreate.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Autocreate {
-    /// It has to be there.
+    /// The publication must already exist.
     Disabled,
-    /// For all tables of the database, if it is not there.
+    /// A missing publication is created for all tables of the database.
     AllTables,
-    /// For the captured tables; missing ones are added.
+    /// The publication is created for the captured tables, and missing tables are added.
     Filtered,
     /// Debezium's default within rule R8: for all tables if each has a replica identity, and otherwise
     /// for the captured ones. Tables are added only if an include list names them.
     AllIfSafe,
 }
 
-/// Whether tables are read before their changes are.
+/// The values of `snapshot.mode`, which decides when existing rows are read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotMode {
     /// At the first start.
@@ -61,29 +61,28 @@ impl SnapshotMode {
     }
 }
 
-/// What to do with a slot that stands without a stored offset (rule P3).
+/// The policy for a slot that exists without a stored offset (rule P3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Adopt {
-    /// Refuse.
+    /// Fail to start.
     No,
-    /// Go on where the slot stands.
+    /// Resume from the slot's confirmed position.
     Stream,
-    /// Drop it and begin again with a snapshot.
+    /// Drop the slot and start over with a snapshot.
     Resnapshot,
 }
 
-/// A checked configuration.
+/// A validated configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// See [`Login`].
     pub(crate) login: Login,
-    /// `topic.prefix`: the trail's name, or what the names of tables' topics begin with.
+    /// `topic.prefix`: the trail's name, or the prefix of per-table topic names.
     pub(crate) prefix: String,
-    /// Whether records go to a trail or to topics of their tables.
+    /// Whether records go to a trail or to per-table topics.
     pub(crate) routing: Routing,
     /// Whether a tombstone follows a DELETE.
     pub(crate) tombstones: bool,
-    /// Debezium's forms, where the configuration states them (rule R6).
+    /// Debezium's value modes, if the configuration sets them (rule R6).
     pub(crate) modes: Option<ValueModes>,
     /// Debezium's forms of arrays and other types, under `debezium.defaults`.
     pub(crate) types: Option<TypeModes>,
@@ -97,15 +96,13 @@ pub(crate) struct Settings {
     pub(crate) slot: String,
     /// Name of the publication.
     pub(crate) publication: String,
-    /// See [`Autocreate`].
     pub(crate) autocreate: Autocreate,
-    /// Whether changes of partitions bear the name of the partitioned table.
+    /// Whether changes of partitions carry the name of the partitioned table.
     pub(crate) via_root: bool,
-    /// Which tables are captured.
+    /// The filter that selects the captured tables.
     pub(crate) filter: Filter,
-    /// See [`SnapshotMode`].
     pub(crate) snapshot: SnapshotMode,
-    /// Rows that one poll of a snapshot yields at most.
+    /// The maximum number of rows in one poll of a snapshot.
     pub(crate) fetch_size: usize,
     /// Connections that read a first snapshot.
     pub(crate) snapshot_threads: usize,
@@ -120,27 +117,26 @@ pub(crate) struct Settings {
     pub(crate) spill_dir: PathBuf,
     /// See [`fingerprint`].
     pub(crate) fingerprint: String,
-    /// See [`Adopt`].
     pub(crate) adopt: Adopt,
-    /// Stands for a value that the server did not send.
+    /// The placeholder for a value that the server did not send.
     pub(crate) placeholder: String,
     /// Time between two status updates.
     pub(crate) status_interval: Duration,
-    /// Time between two looks at the server.
+    /// Time between two periodic checks of the server.
     pub(crate) watch_interval: Duration,
-    /// From how many held bytes on the status warns.
+    /// The retained WAL, in bytes, above which the status warns.
     pub(crate) wal_warn: u64,
-    /// Bound of waiting for the slot to be made.
+    /// The timeout for creating the slot.
     pub(crate) slot_timeout: Duration,
-    /// Bound of a record's key and value together, bytes.
+    /// The size limit of a record's key and value together, in bytes.
     pub(crate) record_limit: usize,
 }
 
 impl Settings {
-    /// What a configuration that fits [`definition`] means.
+    /// Builds the settings from a configuration that was parsed with [`definition`].
     ///
     /// # Errors
-    /// When its values do not fit each other.
+    /// When a value is invalid or conflicts with another.
     pub(crate) fn new(config: &Config) -> Result<Self, ConnectorError> {
         check(config)?;
         let text = |name: &str| config.text(name).to_owned();
@@ -222,7 +218,7 @@ impl Settings {
         self.filter.is_extra(name)
     }
 
-    /// Returns the SQL condition on the rows of a snapshot that nobody requested.
+    /// Returns the SQL condition on the rows of an automatic snapshot.
     pub(crate) fn snapshot_condition(
         &self,
         name: &TableName,
@@ -242,7 +238,7 @@ impl Settings {
     }
 }
 
-/// Fingerprint of the captured set: of everything that changes which events a transaction has.
+/// Returns a hash of all settings that determine which events a transaction has.
 pub(crate) fn fingerprint(config: &Config) -> String {
     const COUNTED: [&str; 6] = [
         "database.dbname",
@@ -258,7 +254,7 @@ pub(crate) fn fingerprint(config: &Config) -> String {
         hash.update(value);
     };
     COUNTED.iter().for_each(|name| add(config.text(name)));
-    // On topics of tables an altered table is no event.
+    // Per-table topics have no DDL events, so events are numbered differently.
     if is_per_table(config) {
         add("table");
     }

@@ -141,7 +141,8 @@ impl ChangeLog {
         })
     }
 
-    /// Applies the log to a chunk. A row that left its key is removed: its change says where it went.
+    /// Applies the log to a chunk. A row whose key changed is removed, because its streamed change
+    /// carries the new row.
     pub(super) fn apply(&self, table: &Table, rows: &mut [Option<Tuple>]) {
         if self.changes.is_empty() {
             return;

@@ -19,13 +19,14 @@ const CHUNK_BYTES: usize = 16 << 20;
 /// The rows to read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Rows {
-    /// None. The read only shows that the table can be read, before consumers empty their copies.
+    /// No rows. The read only shows that the table is readable, before consumers empty their
+    /// copies.
     Probe,
-    /// Up to this many after a key.
+    /// Up to this many rows after a key.
     After(Option<Key>, usize),
-    /// Those with these keys.
+    /// The rows with these keys.
     Keys(Vec<Key>),
-    /// All, which the caller copies in the transaction that stays open.
+    /// All rows. The caller copies them in the transaction, which stays open.
     All,
 }
 
@@ -34,7 +35,7 @@ pub(super) enum Rows {
 pub(super) struct Query {
     /// The table whose columns and key the rows have.
     pub(super) output: Target,
-    /// That table, or one of its partitions.
+    /// The table to query: `output` or one of its partitions.
     pub(super) source: Target,
     /// An operator's SQL condition.
     pub(super) condition: Option<String>,

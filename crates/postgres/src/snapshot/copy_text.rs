@@ -1,6 +1,6 @@
-//! Rows of COPY in text format, as the same cells that the stream gives.
+//! Parses rows in COPY's text format into the same cells that the stream yields.
 //!
-//! Escapes: PostgreSQL manual, COPY, "Text Format".
+//! The escapes are in the PostgreSQL manual, COPY, "Text Format".
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use memchr::{memchr, memchr_iter};
@@ -8,10 +8,10 @@ use memchr::{memchr, memchr_iter};
 use crate::output::row::RowError;
 use crate::pgoutput::{Cell, Tuple};
 
-/// The values of a row of a table with so many columns.
+/// Parses one row of a table that has `columns` columns.
 ///
 /// # Errors
-/// When it has another number of values.
+/// When the row has a different number of values.
 pub(crate) fn row(line: &Bytes, columns: usize) -> Result<Tuple, RowError> {
     // A table without columns has rows without values, which look like one empty value.
     if columns == 0 && line.is_empty() {
@@ -64,7 +64,7 @@ mod tests {
 
     use super::*;
 
-    /// As the server writes (`CopyAttributeOutText`).
+    /// Escapes text as the server does (`CopyAttributeOutText`).
     fn escaped(text: &str) -> String {
         let mut out = String::new();
         for letter in text.chars() {

@@ -30,7 +30,7 @@ use crate::table_name::TableName;
 use crate::tracking::Tracker;
 use crate::tracking::state::{Job, Snapshots, TableState};
 
-/// The least time between two progress lines in the log.
+/// The minimum time between two progress lines in the log.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 
 /// An exported snapshot. It lasts until the session that exported it runs another command.
@@ -43,7 +43,7 @@ pub(crate) struct Exported {
     pub(crate) is_resumed: bool,
 }
 
-/// The reading of all tables that wait for their first snapshot.
+/// Reads all tables that are waiting for their first snapshot.
 pub(crate) struct FirstReader {
     stamp: Stamp,
     point: Lsn,
@@ -320,7 +320,7 @@ impl FirstReader {
         self.progress().map_or_else(between, |progress| progress.says())
     }
 
-    /// Returns the numbers of that sentence.
+    /// Returns the progress as machine-readable facts.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         self.progress().map(|progress| progress.facts()).unwrap_or_default()
     }

@@ -212,7 +212,8 @@ impl Incremental {
         };
         delivery.delivered.clear();
         match job.begun.filter(|_| delivery.output.is_per_table()) {
-            // Vanished keys are told from delivered ones by generation and position.
+            // The search for vanished keys distinguishes them from delivered keys by generation and
+            // position.
             Some((_, generation))
                 if generation != delivery.output.generation() && job.scope != Scope::Repair =>
             {
@@ -375,7 +376,7 @@ impl Incremental {
         Step::Copying(Box::new(version), rows, work)
     }
 
-    /// Rows without keys cannot get tombstones, so a `TRUNCATE` record voids them.
+    /// Writes a `TRUNCATE` record for a table without a key, whose rows cannot get tombstones.
     fn truncate_keyless(&self, table: &Table, stamp: &Stamp, turn: &mut Turn<'_>) {
         if table.schema.key_columns().next().is_none() && !self.settings.skipped.truncate {
             // A record without a row always encodes.
@@ -487,7 +488,7 @@ impl Incremental {
         Some(format!("snapshot of {}: {rows} rows{state}", active.name))
     }
 
-    /// Returns the numbers of that sentence.
+    /// Returns the progress as machine-readable facts.
     pub(crate) fn facts(&self, delivery: &Delivery) -> Vec<Fact> {
         let Some(active) = &self.active else { return Vec::new() };
         let rows = delivery.tracker.job(&active.name).map_or(0, |job| job.rows) + active.copied;
@@ -556,7 +557,7 @@ fn begin(
     let (begun, index) =
         (Some((turn.passed, turn.delivery.output.generation())), turn.delivery.index);
     turn.delivery.tracker.change_job(&active.name, |job| (job.begun, job.index) = (begun, index));
-    // The mark voids the changes so far, so the next chunk must see all of them.
+    // The mark makes consumers discard the earlier changes, so the next chunk must see all of them.
     turn.changes.follow(Some(&active.name));
     (active.identity.begun, active.is_verified) = (begun, false);
     Ok(())

@@ -1,4 +1,4 @@
-//! How far a snapshot is, in words and numbers, decided without I/O.
+//! Formats the progress of a snapshot. No I/O.
 
 use std::time::Duration;
 
@@ -6,37 +6,38 @@ use highwater_connector::Fact;
 
 use crate::checks::retained_wal::{duration, grouped};
 
-/// Where a snapshot stands.
+/// The progress of a snapshot.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Progress {
-    /// The table that is read now.
+    /// The table that is being read.
     pub(crate) table: String,
-    /// Which of the tables it is, from 1.
+    /// The 1-based number of the current table.
     pub(crate) number: usize,
-    /// How many tables there are.
+    /// The number of tables in the snapshot.
     pub(crate) tables: usize,
-    /// Rows of it so far.
+    /// The rows read from the current table so far.
     pub(crate) rows: u64,
-    /// About how many it has, as the server's statistics say; 0 where they say nothing.
+    /// The current table's estimated row count from the server's statistics; 0 if unknown.
     pub(crate) estimate: u64,
-    /// About how many rows the tables behind it have; none where one of them has no statistics.
+    /// The estimated row count of the remaining tables; `None` if one of them has no statistics.
     pub(crate) waiting: Option<u64>,
     /// Rows that were read in this run, over all tables.
     pub(crate) read: u64,
-    /// How long that took.
+    /// The time spent reading in this run.
     pub(crate) elapsed: Duration,
 }
 
-/// A rate says nothing before this.
+/// The minimum elapsed time before the remaining time is estimated.
 const MEASURED: Duration = Duration::from_secs(2);
 
 impl Progress {
-    /// Whole percent of the table; never all of it, since the number is an estimate.
+    /// Returns the percentage read of the current table. It is at most 99, because the total is an
+    /// estimate.
     fn percent(&self) -> Option<u64> {
         self.rows.saturating_mul(100).checked_div(self.estimate).map(|percent| percent.min(99))
     }
 
-    /// Seconds until all tables are read, at the speed so far.
+    /// Estimates the seconds until all tables are read, from the average rate so far.
     fn seconds_left(&self) -> Option<u64> {
         let left = self.estimate.saturating_sub(self.rows) + self.waiting?;
         if self.estimate == 0 || self.elapsed < MEASURED {
@@ -46,7 +47,7 @@ impl Progress {
         left.saturating_mul(millis).checked_div(self.read).map(|left| left / 1000)
     }
 
-    /// One sentence.
+    /// Returns the progress as one sentence.
     pub(crate) fn says(&self) -> String {
         let Self { table, number, tables, rows, estimate, .. } = self;
         let of = match self.percent() {
@@ -61,7 +62,7 @@ impl Progress {
         )
     }
 
-    /// The numbers.
+    /// Returns the progress as machine-readable facts.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let number = |name, value: Option<u64>| Some((name, value?.to_string()));
         [
@@ -119,7 +120,7 @@ mod tests {
         ] {
             assert!(early.says().ends_with("table 2 of 5"), "{}", early.says());
         }
-        // More rows than the statistics know of.
+        // The table has more rows than the statistics estimate.
         let more = Progress { rows: 900_000, ..progress() };
         assert!(more.says().contains("(99 %)"));
     }

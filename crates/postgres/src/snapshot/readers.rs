@@ -195,7 +195,8 @@ impl Planner {
         receiver
     }
 
-    /// The receiver is dropped only together with this task.
+    /// Sends a piece. Errors are ignored, because the receiver is dropped only together with this
+    /// task.
     async fn send(&self, piece: Piece) {
         let _ = self.pieces.send(Ok(piece)).await;
     }

@@ -50,7 +50,8 @@ impl LastRecord {
     }
 }
 
-/// On a trail a key holds the source's own text (rule R1), so it can be turned back into it.
+/// Parses a record key back into column texts. This works because keys on a trail hold the source's
+/// own text (rule R1).
 fn parse_key(key: &[u8]) -> Option<Key> {
     let column = |(name, json): (std::borrow::Cow<'_, str>, &str)| {
         let text = match json {
@@ -108,7 +109,8 @@ pub(crate) async fn catch_up_with_trail(
     Ok(())
 }
 
-/// Tables are read in the order of their names, so all before the last record's are complete.
+/// Advances the first snapshot to the last record. Tables are read in name order, so all earlier
+/// tables are complete.
 fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
     let index = delivery.index;
     for name in pending(&delivery.tracker).iter().take_while(|name| **name <= last.table) {

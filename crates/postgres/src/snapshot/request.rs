@@ -18,10 +18,10 @@ use crate::table_name::TableName;
 use crate::tracking::state::{Ending, Job, Scope, Snapshots};
 use crate::tracking::{StoredRecords, Tracker};
 
-/// Plans the orders `snapshot` and `snapshot-cancel`. Returns `None` for any other.
+/// Plans the operator actions `snapshot` and `snapshot-cancel`. Returns `None` for any other.
 ///
 /// # Errors
-/// When the request could not be followed, or the database cannot be queried.
+/// When the request is invalid, or the database cannot be queried.
 pub(crate) async fn order(
     settings: &Settings,
     order: &Order,
@@ -39,7 +39,7 @@ pub(crate) async fn order(
     }
 }
 
-/// A first start passes over older signals, so none is written that it would miss.
+/// Rejects a request that the task would not read. A first start skips older signals.
 fn check_started(settings: &Settings, order: &Order) -> Result<(), ConnectorError> {
     if settings.snapshot == SnapshotMode::InitialOnly {
         let remedy = format!(
@@ -114,7 +114,7 @@ async fn resolve(
 }
 
 /// Finds a captured table by its name, in any case and with or without its schema. A partitioned
-/// table stands for its partitions, unless they are published under its name.
+/// table resolves to its partitions, unless they are published under its name.
 fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>, ConnectorError> {
     // A name may have quotes that it does not need.
     let exact = name
@@ -197,7 +197,8 @@ pub(crate) async fn report(
     Ok(json!({ "pending_requests": pending, "tables": tables.collect::<Vec<_>>() }))
 }
 
-/// `is_next` is true until the first table that waits for its first snapshot.
+/// Builds the report of one table. `is_next` is true until the first table that waits for its first
+/// snapshot.
 fn table_report(name: &TableName, snapshots: &Snapshots, is_next: &mut bool) -> Option<Value> {
     let (state, rows, reason, request) = match (snapshots.jobs.front(), &snapshots.last) {
         _ if snapshots.first.as_ref().is_some_and(|first| !first.is_done()) => (

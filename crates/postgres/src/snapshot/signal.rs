@@ -11,7 +11,8 @@ use crate::pgoutput::{Cell, Tuple};
 use crate::table_name::TableName;
 use crate::tracking::state::{Ending, Job, Scope};
 
-/// Takes a record of the signal topic. Connectors may share the topic, so the key names one.
+/// Handles a record of the signal topic. Connectors may share the topic, so the key names the
+/// recipient.
 pub(crate) fn take_record(delivery: &mut Delivery, record: &OwnRecord) {
     if let Some((_, next)) = &mut delivery.tracker.header_mut().next_external_signal {
         *next = record.offset + 1;
@@ -21,7 +22,7 @@ pub(crate) fn take_record(delivery: &mut Delivery, record: &OwnRecord) {
     }
 }
 
-/// Takes a row that was inserted into the signal table.
+/// Handles a row that was inserted into the signal table.
 pub(crate) fn take_row(delivery: &mut Delivery, row: &Tuple) {
     let [id, kind, data] = [0, 1, 2].map(|index| match row.0.get(index) {
         Some(Cell::Text(text)) => String::from_utf8_lossy(text),

@@ -8,7 +8,7 @@ use crate::client::replication_connection::{QueryError, Session};
 use crate::error::{sqlstate, unreadable};
 use crate::settings::Settings;
 
-/// Both connections, and who is at their other end.
+/// The replication and catalog connections, and the server's identity.
 pub(crate) struct Connections {
     pub(crate) session: Session,
     pub(crate) catalog: Catalog,
@@ -16,10 +16,10 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Connects twice and asks who is there.
+    /// Opens both connections and identifies the server.
     ///
     /// # Errors
-    /// When the server cannot be reached or refuses.
+    /// When the server is unreachable or rejects a connection.
     pub(crate) async fn open(settings: &Settings) -> Result<Self, ConnectorError> {
         let mut session = Session::connect(&settings.login).await?;
         let server = identify(&mut session).await?;
@@ -28,7 +28,7 @@ impl Connections {
     }
 }
 
-/// `IDENTIFY_SYSTEM`, and the history of the timeline that it names.
+/// Runs `IDENTIFY_SYSTEM`, and reads the history of the current timeline.
 async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
     let rows = session.query("IDENTIFY_SYSTEM").await?;
     let mut fields = rows.into_iter().next().unwrap_or_default().into_iter().flatten();
@@ -56,7 +56,7 @@ async fn history(
             let file = rows.into_iter().next().and_then(|row| row.into_iter().nth(1)).flatten();
             Ok(crate::checks::timeline::parse(&file.unwrap_or_default()))
         }
-        // The file is gone: a position on another timeline is then refused.
+        // Without the history file, a position on another timeline is rejected.
         Err(QueryError::Refused(error)) if error.sqlstate == sqlstate::UNDEFINED_FILE => {
             Ok(Vec::new())
         }

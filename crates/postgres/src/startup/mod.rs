@@ -1,8 +1,8 @@
-//! Starts a task: collects the facts, decides, and only then changes anything at the server.
+//! Starts a task: collects the facts, decides, and only then changes anything on the server.
 //!
 //! The order is publication, intent, slot, position. A slot that is created before its publication
-//! can never be read, because the publication is looked up as of each change. A slot that is created
-//! before its intent is stored belongs to nobody after a crash (rule P3).
+//! can never be read, because the publication is looked up as of each change. A slot that is
+//! created before its intent is stored is orphaned by a crash (rule P3).
 
 mod connections;
 mod slot;
@@ -57,10 +57,10 @@ struct Starter<'a> {
     export: Option<Export>,
 }
 
-/// Starts. Returns `None` if a snapshot under `initial_only` is complete.
+/// Opens the source. Returns `None` if a snapshot under `initial_only` is complete.
 ///
 /// # Errors
-/// Refusals of rule P3 and of the preflight; failures of the server.
+/// When rule P3 or a preflight check rejects the start, or the server fails.
 pub(crate) async fn open(
     settings: &Arc<Settings>,
     start: Start,
@@ -359,8 +359,8 @@ fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> 
     (settings.is_per_table() || settings.skipped.delete) && history.knows(&name.to_string())
 }
 
-/// When a slot is replaced, consumers hold tables that may be gone, and on table topics keys that may
-/// be. Only a job writes tombstones.
+/// Queues the cleanup after a slot was replaced. Consumers may hold tables that no longer exist
+/// and, on per-table topics, deleted keys. Only a job writes tombstones.
 fn sweep_replaced(
     settings: &Settings,
     tracker: &mut Tracker,

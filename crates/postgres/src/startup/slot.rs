@@ -72,7 +72,7 @@ pub(crate) async fn drop_slot(catalog: &Catalog, slot: &str) -> Result<(), Conne
     catalog.statement("dropping the slot", &drop_statement(slot)).await
 }
 
-/// The slot, after waiting a moment for somebody who is about to let go of it.
+/// Returns the slot, after waiting up to five seconds for it to become inactive.
 pub(crate) async fn released(
     catalog: &Catalog,
     name: &str,
@@ -101,7 +101,8 @@ pub(super) fn busy(name: &str, slot: Option<&Slot>) -> Result<(), ConnectorError
     }
 }
 
-/// `slot_name`, `consistent_point`, `snapshot_name`, `output_plugin`.
+/// Parses the result of `CREATE_REPLICATION_SLOT`: `slot_name`, `consistent_point`,
+/// `snapshot_name`, `output_plugin`.
 fn created(rows: &[TextRow]) -> Result<Export, ConnectorError> {
     let row = rows.first().map(Vec::as_slice).unwrap_or_default();
     let point = row.get(1).and_then(Option::as_deref).and_then(|point| point.parse().ok());

@@ -11,10 +11,10 @@ use crate::offset::debezium::is_debeziums;
 use crate::settings::{Settings, signals_topic, state_topic};
 use crate::tracking::{StoredRecords, Tracker};
 
-/// Reads a stored offset.
+/// Parses a stored offset.
 ///
 /// # Errors
-/// When it is none of ours, or Debezium's and nobody said in which forms its records are.
+/// When the offset is invalid, or is Debezium's while Debezium's value modes are not configured.
 pub(crate) fn read(
     offset: &SourceOffset,
     settings: &Settings,
@@ -32,7 +32,8 @@ pub(crate) fn read(
     })
 }
 
-/// Other keys than Debezium's would go to other partitions, past what compaction has to join.
+/// Returns the error for a Debezium offset without configured value modes. Keys in another format
+/// would go to other partitions, so compaction would not replace Debezium's records.
 pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
     ConnectorError::stop(
         code::FORMS,
@@ -50,7 +51,7 @@ pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
     )
 }
 
-/// Loads the table state that an offset covers. A new state passes over the signals so far.
+/// Loads the table state that an offset covers. A new state skips the existing signals.
 pub(super) async fn tracker(
     settings: &Arc<Settings>,
     store: &dyn TaskStore,

@@ -1,7 +1,7 @@
 //! Decides whether the rows of a relation are delivered, and notes what the stream reveals.
 //!
-//! pgoutput sends no ancestry, and today's catalog may be newer than the change. The stored state
-//! therefore counts as much as the catalog.
+//! pgoutput sends no ancestry, and the current catalog may be newer than the change. The stored
+//! state therefore counts as much as the catalog.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -14,7 +14,8 @@ use crate::schema::relation::RelationFacts;
 use crate::table_name::TableName;
 use crate::xid::{Commit, precedes};
 
-/// The marks of one kind that a table keeps. Without an older one, the table is only read again.
+/// The number of `TRUNCATE` marks kept for a table. Losing an older mark only causes an extra
+/// snapshot.
 const MARKS: usize = 64;
 
 impl Tracker {
@@ -151,6 +152,8 @@ impl Tracker {
         tables.filter(|name| rules.restricts(&name.plain(), columns())).cloned().collect()
     }
 
+    /// Returns a captured table of which `relation` may have been a partition.
+    ///
     /// A partition has the columns of its parent, apart from some that were added or dropped since.
     /// An older table with further columns is more likely one that must not be delivered.
     fn possible_parent(&self, relation: &Relation) -> Option<&TableName> {

@@ -1,4 +1,4 @@
-//! Sets up the state at a start: for new tables, and from an offset of form 1.
+//! Sets up the state at a start: for new tables, and from a version 1 offset.
 
 use std::collections::{HashMap, HashSet};
 

@@ -140,7 +140,8 @@ impl Tracker {
 }
 
 impl Comparer<'_> {
-    /// A change of the owner alone is harmless. Any other new row version may hide omitted changes.
+    /// Reports all tables if the publication was altered. A change of the owner alone is harmless;
+    /// any other new row version may hide omitted changes.
     fn publication(&mut self) {
         let inventory = &self.survey.inventory;
         let (old, new) = (&self.tracker.header.publication, PublicationState::of(inventory));
@@ -283,7 +284,8 @@ impl Comparer<'_> {
         })
     }
 
-    /// Tells a rewrite from `VACUUM FULL`, `CLUSTER`, a new tablespace and a streamed `TRUNCATE`.
+    /// Returns the cause if a table was rewritten. `VACUUM FULL`, `CLUSTER`, a new tablespace and a
+    /// streamed `TRUNCATE` do not count.
     fn rewritten(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
         if old.file == new.file
             || self.survey.preserved.contains(&table.oid)
@@ -308,7 +310,7 @@ impl Comparer<'_> {
         Some(cause.to_owned())
     }
 
-    /// Handles a table whose rows now have a name that they did not have.
+    /// Handles a table whose rows are now delivered under a new name, or for the first time.
     fn gain(&mut self, table: &Table, is_new: bool, new: &TableState) {
         let inventory = &self.survey.inventory;
         let Some(output) = inventory.output_of(table) else { return };
@@ -422,7 +424,7 @@ impl Comparer<'_> {
         )
     }
 
-    /// Handles a table whose rows no longer have the name that they had.
+    /// Handles a table whose rows are no longer delivered under their previous name.
     fn leave(&mut self, old: &TableState, new: Option<&TableState>) -> Result<(), ConnectorError> {
         let Some(output) = &old.output else { return Ok(()) };
         if old.is_under_root() && (old.is_empty || old.is_partitioned) {

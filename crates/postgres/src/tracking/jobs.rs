@@ -72,7 +72,7 @@ impl Tracker {
         notices
     }
 
-    /// Responds to a table that disappeared while no state was kept.
+    /// Handles a table that no longer exists and for which no tracking state was stored.
     pub(crate) fn note_missing(&mut self, name: TableName) {
         let kind = match self.settings.filter.captures(&name, &[]) {
             true => DriftKind::Removed,
@@ -186,8 +186,8 @@ impl Tracker {
         names
     }
 
-    /// Has a row read again whose TOASTed values consumers may lack: it moved to `key` from a key that
-    /// a snapshot had not delivered.
+    /// Schedules a re-read of a row whose TOASTed values consumers may lack. The row moved to `key`
+    /// from a key that a snapshot had not delivered.
     pub(crate) fn repair(&mut self, name: &TableName, key: Key) {
         self.change_snapshots(name, |it| {
             if it.jobs.is_empty() {

@@ -98,7 +98,7 @@ pub(crate) struct TableState {
     pub(crate) first_seen: Option<Commit>,
     /// The `TRUNCATE` events since the last comparison.
     pub(crate) truncations: Vec<Commit>,
-    /// Names other than `output` under which the stream sent its rows since then.
+    /// Names other than `output` under which the stream sent its rows since the last comparison.
     pub(crate) other_names: Vec<(TableName, Commit)>,
 }
 
@@ -184,7 +184,7 @@ impl TableState {
     }
 }
 
-/// The snapshots of one name that records carry.
+/// The snapshots of one output table name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Snapshots {
@@ -249,10 +249,10 @@ impl FirstSnapshot {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Scope {
-    /// All rows, between marks.
+    /// All rows, between `SNAPSHOT_BEGIN` and `SNAPSHOT_END`.
     #[default]
     Whole,
-    /// No rows, between marks: the name no longer means a captured table.
+    /// Only the begin and end marks, because the name no longer refers to a captured table.
     Empty,
     /// The rows of one partition.
     Partition(u32),

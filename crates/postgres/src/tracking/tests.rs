@@ -36,7 +36,7 @@ fn flush(tracker: &mut Tracker) -> (Vec<OwnRecord>, StoredOffset) {
     )
 }
 
-/// Returns a tracker of so many tables, its records and its offset.
+/// Returns a tracker of `tables` tables, its records and its offset.
 fn started(tables: u32) -> (Tracker, Vec<OwnRecord>, StoredOffset) {
     let mut tracker = load(&[], &StoredOffset::default()).unwrap();
     let oids: Vec<u32> = (0..tables).collect();

@@ -1,4 +1,4 @@
-//! What the operations of a database give.
+//! Tests the records that database operations produce.
 
 use highwater_testkit::PostgresServer;
 use serde_json::json;
@@ -287,7 +287,7 @@ async fn p26_a_quiet_table_lets_the_slot_follow_the_log() {
     let end: highwater_postgres::Lsn =
         rig.ask("select pg_current_wal_lsn()::text").await.unwrap().parse().unwrap();
     rig.told(highwater_postgres::Lsn(end.0 - 1)).await;
-    // The server was told of nothing that was not stored before.
+    // Only stored positions were confirmed to the server.
     let stored: highwater_postgres::Lsn =
         rig.stored.last().unwrap().text("lsn").unwrap().parse().unwrap();
     assert!(stored >= rig.confirmed().await);

@@ -1,4 +1,5 @@
-//! Crash anywhere, restart: what comes again is exactly what was not stored.
+//! Tests that a restart after any crash redelivers exactly the records that no stored offset
+//! covers.
 
 use highwater_connector::SourceOffset;
 use highwater_postgres::Lsn;
@@ -8,20 +9,20 @@ use proptest::test_runner::{Config, TestRunner};
 
 use crate::rig::{Event, Rig};
 
-/// What identifies an event and what it says.
+/// Returns an event's identity, table and contents.
 fn shown(event: &Event) -> (String, String, String) {
     (event.hw.record_id().to_string(), event.table().to_owned(), event.line())
 }
 
-/// What offsets are compared by.
+/// Returns an offset's position in comparable form.
 fn reached(offset: &SourceOffset) -> (Lsn, Option<(Lsn, Option<i64>)>) {
     let lsn = |field: &str| offset.text(field).and_then(|text| text.parse().ok());
     let partial = lsn("commit_lsn").map(|commit| (commit, offset.number("event_index")));
     (lsn("lsn").unwrap_or_default(), partial)
 }
 
-/// Makes the state in which exactly the first `count` records were stored. What was stored while
-/// idle is not taken back.
+/// Stores the offset that covers exactly the first `count` records, unless a later idle position is
+/// already stored.
 fn store_first(rig: &Rig, trail: &[Event], count: usize) {
     let stored = rig.stored.last().unwrap();
     let wanted = count.checked_sub(1).map(|last| trail[last].offset.clone());
@@ -64,7 +65,7 @@ async fn p38_a_transaction_that_was_stored_in_part_goes_on_in_its_middle() {
     let again: Vec<_> = rig.events().map(shown).collect();
     assert_eq!(again, whole[4..]);
     assert_eq!(rig.events().last().unwrap().hw.count, Some(10));
-    // A position inside a transaction never moves the server past it.
+    // An offset inside a transaction never advances the slot past that transaction.
     assert!(rig.confirmed().await <= begins);
 }
 
@@ -128,7 +129,7 @@ async fn replay(routing: &str, history: &[Vec<String>], crashes: &[(prop::sample
     let offsets: Vec<_> = rig.trail.clone();
     let mut least = 0;
     for (at, described) in crashes {
-        // What was stored once is never taken back.
+        // A stored offset never moves back.
         let mut count = at.index(whole.len() + 1).max(least);
         // Parts of one event are stored together.
         while offsets.get(count).is_some_and(|event| event.hw.part > 0) {

@@ -1,5 +1,5 @@
-//! Debezium as the judge: keys, partitions, values and schemas of the same rows, under each of its
-//! modes, and a pipeline that goes on at its offset (rule R6).
+//! Compares keys, partitions, values and schemas with Debezium's under each of its modes, and
+//! resumes from a Debezium offset (rule R6).
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use crate::rig::{Event, Rig};
 
-/// Partitions of the topics that a key chooses among.
+/// The partition count used to compare the partitioning of keys.
 const PARTITIONS: u32 = 7;
 
-/// Name, then the modes of decimals, times, bytes and intervals.
+/// Each run's name, then its decimal, time, binary and interval modes.
 const RUNS: [[&str; 5]; 6] = [
     ["r1", "precise", "adaptive", "bytes", "numeric"],
     ["r2", "string", "connect", "base64", "string"],
@@ -27,10 +27,10 @@ const RUNS: [[&str; 5]; 6] = [
     ["r6", "precise", "nanoseconds", "bytes", "numeric"],
 ];
 
-/// Nanoseconds in 64 bits do not hold these timestamps: Debezium stops there, and so do we.
+/// A table whose timestamps overflow 64-bit nanoseconds. Both Debezium and Highwater stop at them.
 const FAR: &str = "public.k_timestamp_far";
 
-/// What Debezium made of one record.
+/// One record from Debezium, without and with schemas.
 struct Judged {
     topic: String,
     key: [Option<Vec<u8>>; 2],
@@ -62,7 +62,7 @@ impl Judged {
     }
 }
 
-/// Runs Debezium once over what every slot gives.
+/// Runs Debezium on the slot of each run, and returns its records by run name.
 fn judge(rig: &Rig) -> HashMap<String, Vec<Judged>> {
     let root = format!("{}/../..", env!("CARGO_MANIFEST_DIR"));
     let folder = std::env::temp_dir().join(format!("hw-judge-{}", std::process::id()));
@@ -109,7 +109,7 @@ fn properties(rig: &Rig, [name, decimals, times, binaries, intervals]: &[&str; 5
     text
 }
 
-/// Sets what a pipeline states that is taken over from this run.
+/// Configures the connector to take over from the Debezium run `run`.
 fn state(rig: &mut Rig, run: &[&str; 5], schemas: bool) {
     let [name, decimals, times, binaries, intervals] = *run;
     let converter = "org.apache.kafka.connect.json.JsonConverter";
@@ -137,7 +137,7 @@ async fn slot(rig: &Rig, name: &str) {
     rig.sql(&format!("SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')")).await;
 }
 
-/// A rig whose slots stand before the rows of all types.
+/// Returns a rig whose slots were created before the rows of all types were written.
 async fn rig(server: &PostgresServer) -> Rig {
     let mut rig = Rig::on(server, include_str!("keys_schema.sql")).await;
     rig.sql("CREATE TABLE z_last (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES")
@@ -157,7 +157,7 @@ async fn rig(server: &PostgresServer) -> Rig {
     rig
 }
 
-/// Kafka's hash of a key, and the partition that its producer chooses.
+/// Returns the partition that Kafka's producer chooses for a key (murmur2).
 fn partition(key: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut hash = 0x9747_b28c ^ u32::try_from(key.len()).unwrap();
@@ -180,7 +180,7 @@ fn shown(bytes: Option<&[u8]>) -> String {
     bytes.map_or_else(|| "none".into(), String::from_utf8_lossy).into_owned()
 }
 
-/// Compares one record; what differs is added to `differences`.
+/// Compares one record with Debezium's, and appends each mismatch to `differences`.
 fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<String>) {
     let topic = &judged.topic;
     let mut same = |what: &str, ours: String, judged: String| {
@@ -201,7 +201,7 @@ fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<Str
     let (ours, judged) = (payload(&ours.value), payload(judged));
     same("op", ours["op"].to_string(), judged["op"].to_string());
     same("after", ours["after"].to_string(), judged["after"].to_string());
-    // Columns that the server did not send are left out; Debezium makes NULLs of them.
+    // Highwater omits the columns that the server did not send; Debezium sets them to NULL.
     for (name, value) in ours["before"].as_object().into_iter().flatten() {
         same("before", value.to_string(), judged["before"][name].to_string());
     }
@@ -209,7 +209,7 @@ fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<Str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_values_are_debeziums_under_each_mode() {
-    // Its slots are many, and all at once.
+    // The test needs many slots at once, so it has its own server.
     let server = PostgresServer::start();
     let mut rig = rig(&server).await;
     let judged = judge(&rig);
@@ -237,8 +237,8 @@ async fn keys_and_values_are_debeziums_under_each_mode() {
     goes_on_at_debeziums_offset(&mut rig, &judged["r1"]).await;
 }
 
-/// A pipeline that is taken over loses nothing and stays in order, and without its forms it does
-/// not start.
+/// Checks that a takeover from Debezium loses nothing and keeps the order, and does not start
+/// without the value modes.
 async fn goes_on_at_debeziums_offset(rig: &mut Rig, judged: &[Judged]) {
     // The second of three rows of one transaction.
     let at = judged.iter().position(|record| record.topic.ends_with("k_int4")).unwrap() + 1;

@@ -1,5 +1,5 @@
-//! The source under faults: whatever happens to the server, to the way to it, or to what the
-//! capture needs there, everything arrives in order, or it is said by name what does not.
+//! Tests faults of the server, the network and the slot. Every change must arrive in order, or an
+//! error must name the cause.
 
 mod rows;
 
@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::rig::{PATIENCE, Rig};
 
 impl Rig {
-    /// Polls; where that fails in a way that may pass, starts again as a worker would.
+    /// Polls until `holds` is true, restarting the task after retriable errors as a worker would.
     async fn survive(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
         while !holds(self) {
@@ -34,7 +34,8 @@ impl Rig {
         }
     }
 
-    /// The values of column `v` in the order of their first delivery, but rows of snapshots.
+    /// Returns the values of column `v` in the order of their first delivery, excluding snapshot
+    /// rows.
     fn delivered(&self) -> Vec<i64> {
         let mut seen = BTreeSet::new();
         self.events()
@@ -46,9 +47,10 @@ impl Rig {
     }
 }
 
-/// Ends a server while the task goes on to read, as it must for an end in order.
+/// Stops the server while the task keeps polling, and checks that the task's errors are retriable.
 async fn halted(rig: &mut Rig, server: &PostgresServer, how: &'static str) {
-    // An ordinary connection keeps a smart shutdown waiting: ours must not, nor that of the test.
+    // An ordinary connection blocks a smart shutdown, so the test closes its own. The connector
+    // must do the same.
     rig.db = PostgresServer::shared().client("postgres").await;
     let halting = server.halting(how);
     let error = rig.fails().await;
@@ -98,7 +100,7 @@ async fn a_standby_is_waited_for_and_once_promoted_refused_for_want_of_the_slot(
     for part in ["timeline 1 switched to 2", "failover slots", "start over"] {
         assert!(refusal.to_string().contains(part), "{part} is missing in {refusal}");
     }
-    // What the remedy leads to.
+    // Follow the remedy and start over.
     rig.stored.0.lock().unwrap().clear();
     rig.set("snapshot.mode", "initial");
     rig.started().await;
@@ -134,7 +136,7 @@ async fn a_slot_that_holds_too_much_is_warned_of_and_then_lost_by_name() {
     rig.set("table.include.list", "public.t,public.hw_mark");
     rig.set("slot.watch.interval.ms", "100").set("slot.wal.warn.bytes", "1000000");
     rig.stream("insert into t values(1)").await;
-    // Nothing is stored any more, as when the log is full: the server must keep what comes.
+    // No more offsets are stored, as when the log is full, so the server must retain the WAL.
     rig.acknowledge = false;
     rig.sql("insert into t values(2)").await;
     rig.sql("insert into noisy select repeat('z',1000) from generate_series(1,3000)").await;
@@ -145,7 +147,7 @@ async fn a_slot_that_holds_too_much_is_warned_of_and_then_lost_by_name() {
     {
         assert!(hold.says.contains(part), "{part} is missing in {}", hold.says);
     }
-    // The doctor judges alike, and says the same.
+    // The doctor reports the same warning.
     let examined = rig.examine().await.unwrap();
     let found = examined.iter().find(|finding| finding.code == code::WAL_HELD).unwrap();
     assert!(found.what.contains("MB of WAL from"), "{}", found.what);
@@ -184,7 +186,7 @@ async fn what_a_slot_holds_is_said_and_only_an_own_one_is_dropped() {
     rig.task.take().unwrap().stop().await;
     rig.sql("insert into t select generate_series(10,1000)").await;
     let hold = rig.idle_hold().await.unwrap();
-    // How much it is depends on what else the server does.
+    // The amount depends on the server's other activity.
     assert!(hold.says.contains(rig.slot()), "{}", hold.says);
     assert!(hold.says.contains("B of WAL from"), "{}", hold.says);
     assert!(hold.remedy.contains("--drop-slot"), "{}", hold.remedy);
@@ -197,26 +199,27 @@ async fn what_a_slot_holds_is_said_and_only_an_own_one_is_dropped() {
     assert_eq!(rig.release(rig.stored.last()).await.unwrap(), None, "there is nothing any more");
 }
 
-/// Which way the bytes go that are counted.
+/// The direction in which the proxy counts bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Way {
     FromServer,
     ToServer,
 }
 
-/// What happens to a connection when its bytes have run out.
+/// The fault that the proxy injects when the byte budget is used up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
-    /// Both ends see it end.
+    /// The connection is closed at both ends.
     Cut,
-    /// It stands, and nothing comes through any more.
+    /// The connection stays open, but no more data passes.
     Silent,
 }
 
-/// Stands between the connector and its server and cuts or holds a connection after some bytes.
+/// A TCP proxy between the connector and the server that closes or stalls a connection after a
+/// number of bytes.
 struct Proxy {
     port: u16,
-    /// Bytes of the counted way that still pass before the cut; it never comes below zero twice.
+    /// The bytes that may still pass in the counted direction. The fault is injected only once.
     left: Arc<AtomicI64>,
 }
 
@@ -234,7 +237,7 @@ impl Proxy {
                 let count = |is| (way == is).then(|| Arc::clone(&counter));
                 let up = pass(from_client, to_server, count(Way::ToServer), fault);
                 let down = pass(from_server, to_client, count(Way::FromServer), fault);
-                // Whichever ends first takes both connections with it.
+                // When either direction ends, both connections are closed.
                 tokio::spawn(async move {
                     tokio::select! { () = up => {}, () = down => {} }
                 });
@@ -244,7 +247,8 @@ impl Proxy {
     }
 }
 
-/// Passes bytes on until one side ends or the counter has run out; after that all pass again.
+/// Forwards bytes until one side closes or the budget is used up. Other connections are unlimited
+/// afterwards.
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -273,8 +277,8 @@ async fn pass(
     }
 }
 
-/// One first start, snapshot and stream through a proxy that cuts after `budget` bytes; gives how
-/// many bytes went the counted way.
+/// Runs a first start, a snapshot and streaming through a proxy that disconnects after `budget`
+/// bytes. Returns the number of bytes counted.
 async fn life_with_a_cut(rig: &mut Rig, proxy: &Proxy, round: i64, budget: i64) -> i64 {
     rig.set("database.port", &proxy.port.to_string());
     let name = format!("cut_{round}");
@@ -306,7 +310,7 @@ async fn life_with_a_cut(rig: &mut Rig, proxy: &Proxy, round: i64, budget: i64) 
     budget - proxy.left.load(Ordering::SeqCst)
 }
 
-/// A number that follows from a seed (Knuth's MMIX generator).
+/// Returns a pseudo-random number less than `below` (Knuth's MMIX generator).
 fn chosen(seed: u64, below: i64) -> i64 {
     let mixed =
         seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -321,13 +325,13 @@ async fn a_connection_may_be_cut_at_any_byte() {
         let proxy = Proxy::start(server.port, way, Fault::Cut).await;
         let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
         rig.set("table.include.list", "public.t").set("database.sslmode", "disable");
-        // Looks at the server would make the number of bytes another each time.
+        // Periodic checks would make the byte count vary between runs.
         rig.set("slot.watch.interval.ms", "3600000");
         let whole = 1 << 40;
         let total = life_with_a_cut(&mut rig, &proxy, 0, whole).await;
         assert!(total > 1_000, "the proxy counts: {total}");
         for case in 0..cases {
-            // One in each part of the whole, anywhere in it.
+            // Disconnect once at a random byte in each equal part of the traffic.
             let part = total / cases;
             let within = chosen(u64::try_from(case).unwrap() + 77, part.max(1));
             let budget = (case * part + within).max(1);
@@ -336,8 +340,8 @@ async fn a_connection_may_be_cut_at_any_byte() {
     }
 }
 
-/// A first start and its snapshot through a proxy that goes dark after `budget` bytes; gives how many
-/// bytes came from the server, and what the task said of it.
+/// Runs a first start and its snapshot through a proxy that stalls after `budget` bytes. Returns
+/// the bytes received from the server, and the task's last error.
 async fn snapshot_in_the_dark(
     rig: &mut Rig,
     proxy: &Proxy,
@@ -353,7 +357,7 @@ async fn snapshot_in_the_dark(
     let (begun, mut said) = (Instant::now(), None);
     while !rig.events().any(|event| event.op() == "snapshot_end") {
         assert!(begun.elapsed() < PATIENCE, "dark after {budget} bytes: nobody noticed");
-        // A question that is never answered must not keep the test, either.
+        // A query that is never answered must not hang the test.
         let step = async {
             match rig.task {
                 Some(_) => rig.poll().await.map(drop),
@@ -386,8 +390,8 @@ async fn a_server_that_falls_silent_at_a_start_or_in_a_snapshot_is_given_up() {
     rig.set("database.connect.timeout.ms", "1000").set("database.answer.timeout.ms", "1000");
     let (total, said) = snapshot_in_the_dark(&mut rig, &proxy, 0, 1 << 40).await;
     assert!(total > 200_000 && said.is_none(), "{total} {said:?}");
-    // A start says some kilobytes, and after them the rows come. A look at the server, which has a
-    // connection of its own, may meet with the dark instead.
+    // Startup takes a few kilobytes, and the rows follow. The stall may instead hit a periodic
+    // check, which has its own connection.
     let start = total - 200_000;
     let budgets: Vec<i64> = (1..8).map(|n| start * n / 8).chain([start + 100_000]).collect();
     for (round, budget) in (1..).zip(&budgets) {

@@ -1,7 +1,6 @@
-//! The connector against a real PostgreSQL, through its real task, with a worker of a few lines.
+//! Tests the connector's task against a real PostgreSQL server, with a minimal worker.
 //!
-//! One server serves all tests; each has a database, a slot and a publication of its own. Names
-//! such as P13 are those of the field's known cases.
+//! The tests share one server; each has its own database, slot and publication.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
 

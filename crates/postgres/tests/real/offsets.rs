@@ -28,7 +28,7 @@ async fn an_offset_is_moved_forward_over_transactions_that_are_then_never_delive
     assert_eq!(rig.confirmed().await, confirmed, "asking changes nothing at the server");
     rig.stored.put(offset);
     assert_eq!(rig.stream("insert into t values(3)").await, [r#"c +{"id":3}"#]);
-    // The slot follows.
+    // The slot advances to the new offset.
     rig.told(here).await;
 }
 

@@ -1,4 +1,5 @@
-//! A start never breaks the application's own statements (rule: preflight before publication).
+//! Tests that a start never breaks the application's statements. The preflight checks run before
+//! the publication is changed.
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
@@ -6,7 +7,7 @@ use highwater_testkit::PostgresServer;
 
 use crate::rig::Rig;
 
-/// Whether the application can change its table.
+/// Returns true if the application can update and delete from its table.
 async fn works(database: &str) -> bool {
     let client = PostgresServer::shared().client(database).await;
     client.batch_execute("update t set v=v+1; delete from t where v<0").await.is_ok()
@@ -157,7 +158,7 @@ async fn a_table_that_may_not_be_read_is_refused_before_anything_is_made() {
     assert_eq!(refusal.code, code::PRIVILEGE);
     assert!(refusal.remedy.contains("GRANT SELECT ON"), "{refusal}");
     rig.sql(&refusal.remedy).await;
-    // It may read now, and still make no publication: the server says so.
+    // The user can read now, but the server still rejects CREATE PUBLICATION.
     assert_eq!(rig.refused().await.code, code::PRIVILEGE);
     rig.sql("create publication dbz_publication for table t, hw_mark").await;
     assert_eq!(rig.start().await.err().map(|error| error.to_string()), None);

@@ -54,7 +54,8 @@ async fn a_transaction_in_progress_is_spilled_and_appears_only_at_its_commit() {
         assert_eq!(is_spilled, limit != "1000" && rig.version().await >= 14);
         aborted.batch_execute("rollback").await.unwrap();
         kept.batch_execute(&format!("rollback to s; {} commit", rows(5000))).await.unwrap();
-        // The restart may get the transaction in another way, and must number it alike.
+        // After the restart the server may send the transaction differently, but its events must
+        // get the same indexes.
         rig.until("a part", |rig| rig.count("t", "c") > 1).await;
         rig.crash();
         rig.assert_converges(&["t"], limit).await;
@@ -69,7 +70,7 @@ async fn a_transaction_in_progress_is_spilled_and_appears_only_at_its_commit() {
 async fn a_shutdown_ends_although_nothing_is_polled_or_stored() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key, v text)").await;
-    // With these the server would wait for ever, so the test does not depend on how long it takes.
+    // Without a timeout a blocked shutdown waits forever, so the test does not depend on timing.
     rig.sql("alter system set wal_sender_timeout = 0").await;
     server.command("reload");
     rig.set("slot.watch.interval.ms", "3600000").set("status.update.interval.ms", "60000");
@@ -158,7 +159,8 @@ async fn a_failover_slot_survives_a_promotion() {
     standby.batch_execute("select pg_reload_conf()").await.unwrap();
     rig.run("alter system set synchronized_standby_slots = 'standby';; select pg_reload_conf()")
         .await;
-    // The copy becomes persistent once the primary's slot has passed the point at which it was made.
+    // The standby's copy becomes persistent once the primary's slot has passed the copy's creation
+    // point.
     let (is_synced, begun) = (
         "select exists (select from pg_replication_slots where synced and not temporary)",
         Instant::now(),

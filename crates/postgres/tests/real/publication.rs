@@ -1,4 +1,5 @@
-//! Publications that change: what they left out is read again, or reported by name.
+//! Tests changes to the publication. Tables with omitted changes are read again, or an error names
+//! them.
 
 use highwater_connector::{ConnectorError, Retry};
 use highwater_postgres::code;
@@ -10,7 +11,7 @@ const BOTH: &str =
      create publication dbz_publication for table a, b, hw_mark";
 
 impl Rig {
-    /// A rig that streams from `BOTH`, with a row in each table.
+    /// Returns a rig that streams the tables of `BOTH`, with a row in each.
     async fn capturing(mode: &str) -> Self {
         let mut rig = Self::new(BOTH).await;
         rig.tune(&[("publication.autocreate.mode", mode)]);
@@ -20,7 +21,7 @@ impl Rig {
         rig
     }
 
-    /// The error that ends the task, and the one that ends its next run.
+    /// Returns the errors that end the current run and the next one.
     async fn fails_and_stays_so(&mut self) -> [ConnectorError; 2] {
         let error = self.fails().await;
         self.crash();
@@ -30,14 +31,14 @@ impl Rig {
         }
     }
 
-    /// Takes a field out of the stored offset, as `offsets set --remove` does.
+    /// Removes a field from the stored offset, as `offsets set --remove` does.
     fn forget(&self, field: &str) {
         let mut offset = self.stored.last().unwrap();
         offset.0.shift_remove(field).unwrap();
         self.stored.put(offset);
     }
 
-    /// The ids that a consumer has of a table.
+    /// Returns the ids in a consumer's copy of a table.
     fn ids(&self, table: &str) -> Vec<i64> {
         let rows = replayed(self.events().filter(|event| event.table() == table));
         let mut ids: Vec<i64> = rows.values().filter_map(|row| row["id"].as_i64()).collect();
@@ -45,7 +46,7 @@ impl Rig {
         ids
     }
 
-    /// How often a table was read.
+    /// Returns the number of completed snapshots of a table.
     fn reads(&self, table: &str) -> usize {
         let of = self.events().filter(|event| event.table() == table);
         of.filter(|event| event.op() == "snapshot_end").count()
@@ -56,7 +57,8 @@ fn is(error: &ConnectorError, code: &str, retry: Retry) {
     assert_eq!((error.code, error.retry), (code, retry), "{error}");
 }
 
-/// Each leaves out the row 2 of table b, and what stands afterwards looks as it did before.
+/// Scripts that each hide row 2 of table `b` from the publication, and then restore the
+/// publication.
 const OUT_AND_IN: [&str; 3] = [
     "alter publication dbz_publication drop table b;;insert into b values(2,2);;\
      alter publication dbz_publication add table b",
@@ -185,7 +187,7 @@ async fn a_row_filter_that_appears_while_changes_are_read_stops_by_name() {
     }
 }
 
-/// The table under its name again; what stood in the old one is gone.
+/// Recreates table `b` under the same name, without its rows.
 const REMADE: &str = "drop table b; create table b(id int primary key, v int)";
 
 #[tokio::test]
@@ -203,7 +205,8 @@ async fn a_publication_that_is_made_again_is_not_tried_for_ever() {
         rig.sql("drop publication dbz_publication").await;
         rig.sql("insert into b values(2,2)").await;
         rig.sql("create publication dbz_publication for table a, b, hw_mark").await;
-        // An offset of an earlier release does not tell: the server does.
+        // An offset of an earlier release does not identify the publication, so the server reports
+        // the error.
         let error = if known {
             rig.refused().await
         } else {

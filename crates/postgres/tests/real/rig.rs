@@ -18,15 +18,15 @@ use highwater_testkit::PostgresServer;
 use serde_json::Value;
 use tokio_postgres::Client;
 
-/// Longest wait for anything.
+/// The timeout of every wait in these tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What the log would hold of a record.
+/// A record as the log would store it.
 #[derive(Clone, Debug)]
 pub(crate) struct Event {
     pub(crate) topic: String,
     pub(crate) key: Option<Value>,
-    /// The key as it is in the log.
+    /// The serialized key.
     pub(crate) key_bytes: Option<Bytes>,
     /// Null in a tombstone.
     pub(crate) value: Value,
@@ -38,7 +38,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    /// The envelope, without the schema that may stand around it.
+    /// Returns the envelope, without the optional schema wrapper.
     pub(crate) fn payload(&self) -> &Value {
         self.value.get("payload").unwrap_or(&self.value)
     }
@@ -47,13 +47,13 @@ impl Event {
         self.payload()["op"].as_str().unwrap_or("tombstone")
     }
 
-    /// The table, by the record or, in a tombstone, by the topic.
+    /// Returns the table name from the record, or from the topic for a tombstone.
     pub(crate) fn table(&self) -> &str {
         let named = self.payload()["source"]["table"].as_str();
         named.unwrap_or_else(|| self.topic.rsplit('.').next().unwrap_or_default())
     }
 
-    /// The event in one line: operation, images as JSON.
+    /// Formats the operation and the JSON row images on one line.
     pub(crate) fn line(&self) -> String {
         let mut line = self.op().to_owned();
         for image in ["before", "after"] {
@@ -69,7 +69,8 @@ impl Event {
     }
 }
 
-/// The offsets as the log has them, how many more it takes before it fails, and its other contents.
+/// An in-memory task store: the stored offsets, the number of offset writes left before a failure,
+/// and the log.
 #[derive(Default)]
 pub(crate) struct Stored(
     pub(crate) Mutex<Vec<SourceOffset>>,
@@ -81,7 +82,7 @@ pub(crate) struct Stored(
 pub(crate) struct Log {
     /// Every record with its topic.
     pub(crate) records: Vec<(String, LoggedRecord)>,
-    /// The rows that were passed over. `None` if errors are not tolerated.
+    /// The skipped rows. `None` if errors are not tolerated.
     pub(crate) skipped: Option<Vec<SkippedRow>>,
     /// Set once the task has started a generation.
     pub(crate) generation: Option<Generation>,
@@ -160,7 +161,7 @@ impl SideTopics for Stored {
     }
 }
 
-/// See the module.
+/// A test database, a connector for it, and an in-memory worker.
 pub(crate) struct Rig {
     pub(crate) db: Client,
     pub(crate) database: String,
@@ -169,23 +170,23 @@ pub(crate) struct Rig {
     pub(crate) descriptions: Vec<TableDescription>,
     /// Everything that was ever written to the trail.
     pub(crate) trail: Vec<Event>,
-    /// Whether what is written is acknowledged and stored at once.
+    /// Whether written records are acknowledged, and their offsets stored, at once.
     pub(crate) acknowledge: bool,
     /// The newest position that was written while nothing was acknowledged.
     pub(crate) unstored: Option<Arc<dyn Position>>,
     pub(crate) task: Option<Box<dyn SourceTask>>,
-    /// A further table that [`Rig::events`] leaves out.
+    /// An additional table that [`Rig::events`] omits.
     pub(crate) ignored: Option<&'static str>,
     marks: u32,
 }
 
 impl Rig {
-    /// A rig over a new database with these tables.
+    /// Creates a rig with a new database on the shared server, and runs `schema` in it.
     pub(crate) async fn new(schema: &str) -> Self {
         Self::on(PostgresServer::shared(), schema).await
     }
 
-    /// The same on a server of its own.
+    /// Creates a rig with a new database on `server`, and runs `schema` in it.
     pub(crate) async fn on(server: &PostgresServer, schema: &str) -> Self {
         let (database, db) = server.database().await;
         db.batch_execute("CREATE TABLE hw_mark (n int PRIMARY KEY)").await.unwrap();
@@ -226,7 +227,7 @@ impl Rig {
         self.db.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
     }
 
-    /// One text value.
+    /// Runs a query that returns one text value.
     pub(crate) async fn ask(&self, sql: &str) -> Option<String> {
         self.db.query_one(sql, &[]).await.unwrap_or_else(|error| panic!("{sql}: {error:?}")).get(0)
     }
@@ -235,7 +236,7 @@ impl Rig {
         &self.values["slot.name"]
     }
 
-    /// The slot's confirmed position.
+    /// Returns the slot's confirmed position.
     pub(crate) async fn confirmed(&self) -> Lsn {
         let sql = format!(
             "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = '{}'",
@@ -276,7 +277,7 @@ impl Rig {
         Ok(())
     }
 
-    /// Starts, and tries again as a worker would while that can help.
+    /// Starts the task, retrying retriable errors as a worker would.
     pub(crate) async fn started(&mut self) {
         let begun = Instant::now();
         while let Err(error) = self.start().await {
@@ -285,7 +286,7 @@ impl Rig {
         }
     }
 
-    /// Starts and must be refused.
+    /// Starts the task, expects the start to fail, and returns the error.
     pub(crate) async fn refused(&mut self) -> ConnectorError {
         match self.start().await {
             Err(error) => error,
@@ -293,23 +294,23 @@ impl Rig {
         }
     }
 
-    /// What the running task says that the server keeps.
+    /// Returns the slot's WAL retention as the running task reports it.
     pub(crate) fn held(&self) -> Option<Hold> {
         self.task.as_ref()?.hold()
     }
 
-    /// What the server keeps, asked while no task runs.
+    /// Queries the slot's WAL retention without a task.
     pub(crate) async fn idle_hold(&self) -> Option<Hold> {
         PostgresConnector::new().hold(&self.config()).await.unwrap()
     }
 
-    /// What the doctor finds.
+    /// Returns the doctor's findings.
     pub(crate) async fn examine(&self) -> Result<Vec<Finding>, ConnectorError> {
         let offset = self.stored.last();
         PostgresConnector::new().examine(&self.config(), offset.as_ref()).await
     }
 
-    /// Lets go of the slot for good.
+    /// Drops the slot through the connector.
     pub(crate) async fn release(
         &self,
         offset: Option<SourceOffset>,
@@ -317,12 +318,12 @@ impl Rig {
         PostgresConnector::new().release(&self.config(), offset.as_ref()).await
     }
 
-    /// Drops the task where it stands: nothing is stored, nothing told.
+    /// Drops the task without storing an offset or confirming a position.
     pub(crate) fn crash(&mut self) {
         self.task = None;
     }
 
-    /// One poll, written and, where it is to be, stored.
+    /// Polls once and writes the records. Stores their offset if `acknowledge` is set.
     pub(crate) async fn poll(&mut self) -> Result<usize, ConnectorError> {
         let task = self.task.as_mut().expect("a task");
         let items = task.poll().await?;
@@ -330,10 +331,10 @@ impl Rig {
         let count = items.len();
         for item in items {
             match item {
-                // Behind records of the same poll it is their newest position.
+                // After records in the same poll, the idle position is the newest one.
                 SourceItem::Idle(idle) if position.is_some() => position = Some(idle),
                 SourceItem::Idle(idle) => {
-                    // An idle position is only given when everything else is stored.
+                    // The task yields an idle position only when all earlier records are stored.
                     self.stored.put(idle.offset());
                     task.committed(idle.as_ref()).await?;
                 }
@@ -376,7 +377,7 @@ impl Rig {
         Ok(count)
     }
 
-    /// Polls until something holds.
+    /// Polls until `holds` returns true.
     pub(crate) async fn until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         let begun = Instant::now();
         while !holds(self) {
@@ -385,7 +386,8 @@ impl Rig {
         }
     }
 
-    /// Commits a mark and polls until it has come: everything before it has come too.
+    /// Commits a marker row and polls until it arrives, so that all earlier changes have arrived
+    /// too.
     pub(crate) async fn settle(&mut self) {
         self.marks += 1;
         let mark = self.marks;
@@ -399,7 +401,7 @@ impl Rig {
         .await;
     }
 
-    /// Polls until an error comes.
+    /// Polls until the task fails, and returns the error.
     pub(crate) async fn fails(&mut self) -> ConnectorError {
         let begun = Instant::now();
         loop {
@@ -410,19 +412,20 @@ impl Rig {
         }
     }
 
-    /// Events but those of the mark, as lines.
+    /// Returns [`Rig::events`] formatted as lines.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.events().map(Event::line).collect()
     }
 
-    /// Events but those of the mark.
+    /// Returns the events, except those of the marker table and the ignored table.
     pub(crate) fn events(&self) -> impl DoubleEndedIterator<Item = &Event> {
         self.trail
             .iter()
             .filter(|event| event.table() != "hw_mark" && Some(event.table()) != self.ignored)
     }
 
-    /// Starts with no snapshot, runs some SQL, and gives its events.
+    /// Starts the task without a snapshot if it is not running, runs `sql`, and returns the new
+    /// events as lines.
     pub(crate) async fn stream(&mut self, sql: &str) -> Vec<String> {
         if self.task.is_none() {
             self.set("snapshot.mode", "no_data");
@@ -434,7 +437,7 @@ impl Rig {
         self.events().skip(before).map(Event::line).collect()
     }
 
-    /// Gives an order as the worker does, and returns the answer.
+    /// Runs an operator action as the worker does, and returns its response.
     pub(crate) async fn order(
         &self,
         name: &str,
@@ -467,7 +470,7 @@ impl Rig {
         facts.into_iter().find(|(name, _)| *name == "warnings").map(|it| it.1).unwrap_or_default()
     }
 
-    /// Ends the task in order, as `connector stop` does.
+    /// Stops the task gracefully, as `connector stop` does.
     pub(crate) async fn stopped(&mut self) {
         self.task.take().unwrap().stop().await;
     }
@@ -484,7 +487,7 @@ impl Rig {
         self.events().filter(|event| event.table() == table && event.op() == op).count()
     }
 
-    /// Asks whether the stored offset may be changed to this.
+    /// Asks the connector to validate a change of the stored offset to `wanted`.
     pub(crate) async fn edit(&self, wanted: &str, allow_skip: bool) -> OffsetVerdict {
         let change = OffsetChange {
             current: self.stored.last(),
@@ -496,13 +499,13 @@ impl Rig {
     }
 }
 
-/// The rows that a table has after these events: what a consumer would hold.
+/// Replays events into the rows that a consumer would hold for one table.
 pub(crate) fn replayed<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<String, Value> {
     let mut rows = BTreeMap::new();
     for event in events {
         let key = event.key.as_ref().map(ToString::to_string).unwrap_or_default();
         match event.op() {
-            // A new beginning voids what came of the table since the last one.
+            // A new snapshot or a TRUNCATE discards the table's earlier rows.
             "snapshot_begin" | "t" => rows.clear(),
             "d" => drop(rows.remove(&key)),
             "tombstone" => assert!(!rows.contains_key(&key), "a row lives under {key}"),

@@ -1,4 +1,4 @@
-//! Connections: logging in, losing the server, bounds.
+//! Tests connections: authentication, connection loss and size limits.
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
@@ -80,7 +80,7 @@ async fn keepalives_are_answered_while_nobody_polls() {
     rig.sql(&format!("alter database {} set wal_sender_timeout = '1s'", rig.database)).await;
     rig.started().await;
     rig.settle().await;
-    // More than fits into all queues, so that the reader has to wait for us.
+    // This is more than the queues hold, so the reader must wait for the task.
     rig.sql("insert into t select g, repeat('v', 1000) from generate_series(1,8000) g").await;
     tokio::time::sleep(std::time::Duration::from_millis(3_500)).await;
     rig.settle().await;
@@ -104,7 +104,7 @@ async fn a_row_above_the_limit_stops_by_name_behind_everything_before_it() {
                 && error.remedy.contains("producer.override.max.request.size")
         );
         assert_eq!(rig.lines().last().unwrap(), r#"c +{"id":2,"v":"ok"}"#);
-        // Past it, for the next round.
+        // Raise the limit to get past the row before the next round.
         rig.crash();
         rig.set("producer.override.max.request.size", "3000000");
         rig.started().await;
@@ -135,7 +135,7 @@ async fn a_large_row_of_a_table_that_is_not_captured_does_not_matter() {
 
 #[tokio::test]
 async fn a_value_that_is_no_text_stops_and_is_not_tried_again() {
-    // A database in SQL_ASCII holds any bytes; the server checks what it sends.
+    // A SQL_ASCII database accepts any bytes.
     let name = "ascii_only";
     let maintenance = PostgresServer::shared().client("postgres").await;
     let sql = format!("create database {name} template template0 encoding 'SQL_ASCII' locale 'C'");

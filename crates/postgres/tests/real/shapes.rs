@@ -51,7 +51,7 @@ async fn p8_ddl_inside_a_transaction() {
     assert_eq!(indexes, (0..9).collect::<Vec<_>>());
     assert_eq!(rig.events().last().unwrap().hw.count, Some(9));
 
-    // Each description begins where its DDL record stands.
+    // Each description begins at the index of its DDL record.
     let described: Vec<_> = rig
         .descriptions
         .iter()

@@ -1,4 +1,5 @@
-//! Tables are read in an exported snapshot, and the stream goes on exactly behind it.
+//! Tests that tables are read in an exported snapshot, and that the stream continues exactly after
+//! it.
 
 mod requested;
 mod resumed;
@@ -10,7 +11,7 @@ use serde_json::json;
 
 use crate::rig::{Event, Rig, replayed};
 
-/// The rows of a table, as a consumer of whole rows would hold them.
+/// Returns the rows of a table by key, as a consumer would hold them.
 async fn rows(rig: &Rig, table: &str) -> std::collections::BTreeMap<String, serde_json::Value> {
     let sql = format!("select coalesce(json_agg(t), '[]')::text from {table} t");
     let rows: Vec<serde_json::Value> = serde_json::from_str(&rig.ask(&sql).await.unwrap()).unwrap();
@@ -49,7 +50,7 @@ async fn tables_come_in_order_between_marks() {
     assert_eq!(begin.value["source"]["snapshot"], json!("true"));
     assert!(snapshot.iter().all(|event| event.boundary));
     assert!(rig.descriptions.iter().all(|known| known.from_position == begin.hw.position));
-    // The point is the slot's own: nothing lies between it and the stream.
+    // The snapshot uses the slot's consistent point, so there is no gap before the stream.
     let offset = rig.stored.0.lock().unwrap()[1].clone();
     assert_eq!(offset.text("lsn").unwrap().parse::<Lsn>(), begin.hw.position.parse());
 }
@@ -98,7 +99,7 @@ async fn p37_snapshot_and_stream_together_are_the_table() {
     }
     rig.settle().await;
     assert_eq!(replayed(of(&rig, "t")), rows(&rig, "t").await);
-    // Nothing came by both ways: an insert of a row that was read would say so.
+    // No row arrived in both the snapshot and the stream: its insert would be a duplicate.
     let mut present = std::collections::BTreeSet::new();
     for event in of(&rig, "t") {
         let key = event.key.as_ref().map(ToString::to_string);
@@ -146,7 +147,7 @@ async fn a_snapshot_killed_in_the_middle_of_a_table_is_resumed() {
     // Only the insert into b is in the range that the second snapshot read.
     assert_eq!(of(&rig, "a").filter(|event| event.hw.lane.is_some()).count(), 11);
     assert_eq!(of(&rig, "b").filter(|event| event.hw.lane.is_some()).count(), 11);
-    // Two snapshots never give one identity twice.
+    // Record identities are unique across both snapshots.
     let ids: std::collections::BTreeSet<_> =
         rig.trail.iter().map(|event| event.hw.record_id().to_string()).collect();
     assert_eq!(ids.len(), rig.trail.len());
@@ -167,7 +168,7 @@ async fn points_hold_until_the_stream_is_past_them() {
         rig.stored.last().is_some_and(|offset| offset.text("state") == Some("streaming"))
     })
     .await;
-    // Streaming has not begun, and a crash here must not bring the two updates again.
+    // Streaming has not begun, and a crash here must not redeliver the two updates.
     rig.crash();
     rig.started().await;
     rig.settle().await;
@@ -257,7 +258,7 @@ async fn nothing_is_idle_before_everything_is_stored() {
     let mut rig = Rig::new("create table a(id int primary key)").await;
     rig.set("snapshot.mode", "no_data").set("publication.autocreate.mode", "filtered");
     rig.set("table.include.list", "public.a,public.hw_mark").quiesce().await;
-    // From here on nothing is stored any more, as if the log did not answer.
+    // From here on no offset is stored, as if the log were unavailable.
     rig.acknowledge = false;
     rig.sql("insert into a values(1)").await;
     rig.until("the row", |rig| of(rig, "a").count() == 1).await;

@@ -1,4 +1,4 @@
-//! The main cells of rule P3's matrix on a real server.
+//! Tests the main cells of the matrix in rule P3 on a real server.
 
 use highwater_connector::Retry;
 use highwater_postgres::{Lsn, code};
@@ -6,7 +6,7 @@ use highwater_testkit::PostgresServer;
 
 use crate::rig::{Event, Rig, replayed};
 
-/// A rig that streamed one row and stopped.
+/// Returns a rig that streamed one row and stopped.
 async fn stopped() -> Rig {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
@@ -38,7 +38,7 @@ async fn without_a_stored_intent_no_slot_is_made() {
     assert_eq!(rig.refused().await.code, "LOG_AWAY");
     let slots = "select count(*)::text from pg_replication_slots where database=current_database()";
     assert_eq!(rig.ask(slots).await.as_deref(), Some("0"));
-    // The publication comes before both.
+    // The publication is created before the intent and the slot.
     assert_eq!(rig.ask("select count(*)::text from pg_publication").await.as_deref(), Some("1"));
 }
 
@@ -276,7 +276,7 @@ async fn a_stop_tells_the_server_nothing_new() {
     rig.sql("insert into t values(2)").await;
     rig.until("the row", |rig| rig.events().count() == 2).await;
     rig.task.take().unwrap().stop().await;
-    // Before the row came an idle position may have been stored, and told.
+    // An idle position may have been stored and confirmed before the row arrived.
     let stored: Lsn = rig.stored.last().unwrap().text("lsn").unwrap().parse().unwrap();
     assert!(rig.confirmed().await <= stored);
 }
@@ -301,10 +301,10 @@ async fn a_table_that_joins_is_read_before_its_changes() {
     rig.sql("insert into late values(1,'before'); insert into a values(1)").await;
     rig.settle().await;
     rig.crash();
-    // While nobody reads, too.
+    // Also write while the connector is stopped.
     rig.sql("insert into late values(2,'between'); insert into a values(2)").await;
     rig.set("table.include.list", "public.a,public.late,public.hw_mark");
-    // A crash behind the publication and before the snapshot does not forget it.
+    // A crash between publishing the table and its snapshot must not lose the snapshot.
     rig.started().await;
     rig.crash();
     rig.started().await;

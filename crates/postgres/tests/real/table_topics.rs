@@ -1,4 +1,4 @@
-//! One topic a table: keys that change, tombstones, snapshots without marks.
+//! Tests per-table topics: key changes, tombstones, and snapshots without marks.
 
 use highwater_connector::OtherKey;
 use highwater_postgres::code;
@@ -12,7 +12,7 @@ async fn rig(schema: &str) -> Rig {
     rig
 }
 
-/// Topic, operation and key of each event.
+/// Returns the topic, operation and key of each event.
 fn told(rig: &Rig) -> Vec<String> {
     let key = |key: &Option<serde_json::Value>| key.as_ref().map(ToString::to_string);
     rig.events()

@@ -1,4 +1,4 @@
-//! A server whose history forked (rule P3).
+//! Tests a server whose timeline forked (rule P3).
 
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;
@@ -6,7 +6,7 @@ use highwater_testkit::PostgresServer;
 use crate::rig::Rig;
 
 impl Rig {
-    /// Opens the database again after the server was away.
+    /// Reconnects to the database after a server restart.
     async fn reconnect(&mut self, server: &PostgresServer) {
         self.db = server.client(&self.database).await;
     }
@@ -19,7 +19,7 @@ async fn a_history_is_followed_and_a_fork_before_the_position_is_refused() {
     rig.stream("insert into t values(1)").await;
     rig.task.take().unwrap().stop().await;
 
-    // What a copy of this moment does not have is delivered.
+    // Save a copy of the server, then deliver a row that the copy lacks.
     server.command("pause");
     server.command("save");
     server.command("resume");
@@ -27,7 +27,7 @@ async fn a_history_is_followed_and_a_fork_before_the_position_is_refused() {
     rig.stream("insert into t values(2)").await;
     rig.task.take().unwrap().stop().await;
 
-    // The same server on a new timeline, which began behind the position.
+    // The same server moves to a new timeline, which begins after the stored position.
     server.command("pause");
     server.command("promote");
     rig.reconnect(&server).await;
@@ -36,7 +36,7 @@ async fn a_history_is_followed_and_a_fork_before_the_position_is_refused() {
     let followed = rig.stored.last().unwrap();
     assert_eq!(followed.number("timeline"), Some(2));
 
-    // The copy becomes the server, on a timeline of its own.
+    // The copy replaces the server, on its own timeline.
     server.command("pause");
     server.command("swap");
     server.command("promote");

@@ -1,4 +1,4 @@
-//! TLS: what each mode promises, and what is said when the promise cannot be kept.
+//! Tests the guarantees of each TLS mode, and the errors when they cannot be met.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::rig::Rig;
 
-/// A folder of files for the connector's settings.
+/// A temporary directory for certificates and keys.
 struct Files(TempDir);
 
 impl Files {
@@ -32,7 +32,7 @@ impl Files {
     }
 }
 
-/// Switches TLS on, or to another certificate.
+/// Enables TLS on the server with this certificate.
 async fn serve(server: &PostgresServer, signed: &Certificate) {
     server.put("server.crt", &signed.cert);
     server.put("server.key", &signed.key);
@@ -46,7 +46,8 @@ fn ways(rig: &mut Rig, mode: &str, root: &str, host: &str) {
     rig.set("database.hostname", host);
 }
 
-/// Whether TLS protects the connections of the running task.
+/// Returns the distinct `pg_stat_ssl.ssl` values of the task's connections, or `None` if it has
+/// none.
 async fn encrypted(rig: &Rig) -> Option<String> {
     rig.ask(
         "select string_agg(distinct s.ssl::text, ',') from pg_stat_ssl s
@@ -56,7 +57,7 @@ async fn encrypted(rig: &Rig) -> Option<String> {
     .await
 }
 
-/// Stops the task, and waits until the server has taken note of each connection's end.
+/// Stops the task, and waits until the server lists none of its connections.
 async fn stopped(rig: &mut Rig) {
     rig.task.take().unwrap().stop().await;
     let gone = async {
@@ -75,7 +76,7 @@ async fn each_mode_keeps_its_promise() {
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
     rig.set("snapshot.mode", "no_data");
 
-    // Without TLS at the server, prefer goes on and everything else is refused by name.
+    // If the server has no TLS, `prefer` connects and the stricter modes fail.
     for mode in ["require", "verify-ca", "verify-full"] {
         ways(&mut rig, mode, &root, "localhost");
         let error = rig.refused().await;
@@ -86,7 +87,8 @@ async fn each_mode_keeps_its_promise() {
     assert_eq!(encrypted(&rig).await.as_deref(), Some("false"));
     stopped(&mut rig).await;
 
-    // What is said of a certificate, by mode: an authority that is not ours, another host, expiry.
+    // The result in each mode for a valid certificate, a wrong host, an expired one and an
+    // untrusted CA.
     let good = ours.server(&["localhost"]);
     let elsewhere = ours.server(&["db.example.com"]);
     let expired = ours.expired_server(&["localhost"]);
@@ -115,7 +117,7 @@ async fn each_mode_keeps_its_promise() {
         }
     }
 
-    // prefer encrypts where it can, disable never does.
+    // `prefer` encrypts if the server supports TLS, and `disable` never does.
     serve(&server, &elsewhere).await;
     for (mode, expected) in [("prefer", "true"), ("disable", "false")] {
         ways(&mut rig, mode, "", "127.0.0.1");
@@ -167,7 +169,7 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
 
     let good = ours.client("open");
     let pem = files.put("key.pem", &good.key);
-    // pgjdbc's form.
+    // The DER format that pgjdbc uses.
     let der = good.key_der();
     let der = files.put("key.pk8", der.secret_der());
     for key in [&pem, &der] {
@@ -193,7 +195,7 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
 
 #[tokio::test]
 async fn files_that_are_none_are_named_and_never_shown() {
-    // The server speaks no TLS; a file is looked at only when it does.
+    // The shared server has no TLS, and the files are read only if the server offers it.
     let tls = PostgresServer::start();
     serve(&tls, &Authority::new("ours").server(&["127.0.0.1"])).await;
     let mut rig = Rig::on(&tls, "create table t(id int primary key)").await;
@@ -231,7 +233,8 @@ async fn tls_says_nothing_on_a_unix_socket() {
     rig.started().await;
 }
 
-/// Ends TLS under a certificate of its own and begins it anew with the server.
+/// Starts a proxy that terminates TLS with its own certificate and opens a new TLS connection to
+/// the server. Returns its port.
 async fn man_in_the_middle(own: &Authority, trusted: &Authority, server: u16) -> u16 {
     let provider = Arc::new(ring::default_provider());
     let here = own.server(&["127.0.0.1"]).server_config();

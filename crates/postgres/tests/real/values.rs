@@ -1,8 +1,8 @@
-//! Values come as the server's own text, in snapshot and stream alike.
+//! Tests that values are the server's own text, in both the snapshot and the stream.
 
 use crate::rig::Rig;
 
-/// Runs the same rows through the stream and through a snapshot: both must give these lines.
+/// Asserts that the stream and a snapshot both deliver the `expected` rows.
 async fn both(schema: &str, table: &str, rows: &[&str], expected: &[&str]) {
     let mut rig = Rig::new(schema).await;
     let streamed = rig.stream(&rows.join(";;")).await;

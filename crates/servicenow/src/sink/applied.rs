@@ -31,7 +31,8 @@ pub(super) fn is_readable(column: &str, internal_type: &str) -> bool {
     !is_secret && !internal_type.starts_with("journal") && !JOURNALS.contains(&column)
 }
 
-/// `internal_type` is empty if the dictionary is not read.
+/// Classifies a column's cell in the response against the value that was sent. `internal_type` is
+/// empty if the dictionary is not read.
 pub(super) fn effect(sent: &str, cell: Option<&Value>, internal_type: &str) -> Effect {
     let Some(value) = cell.map(stored).and_then(Value::as_str) else { return Effect::Unknown };
     let display = cell.and_then(|cell| cell["display_value"].as_str()).filter(|it| !it.is_empty());

@@ -1,7 +1,8 @@
-//! The requests of one record, and the waits between them.
+//! The request attempts for one record, and the waits between them.
 //!
-//! A request that got no answer may still be at work in the instance, until the transaction quota ends it. To
-//! *settle* is to wait that out: else it could land on top of the next record's.
+//! An unanswered request may keep running on the instance until the transaction quota ends it. To
+//! *settle* is to wait for that time. Otherwise the request could overwrite the next record's
+//! write.
 
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -14,7 +15,7 @@ use crate::call::Call;
 use crate::counters;
 use crate::error::Error;
 
-/// What came of a request that reached the instance, or may have.
+/// The outcome of a request that reached the instance, or may have.
 pub(super) enum Sent {
     Done(Answer),
     Refused(Refusal),
@@ -25,7 +26,7 @@ pub(super) struct Attempts<'a> {
     engine: &'a Engine,
     job: &'a Job,
     pub(super) backoff: Backoff,
-    /// How often the instance itself has answered 500.
+    /// Number of 500 responses from the instance itself.
     internal_errors: usize,
 }
 
@@ -34,12 +35,12 @@ impl<'a> Attempts<'a> {
         Self { engine, job, backoff: engine.client.connection.retries.begin(), internal_errors: 0 }
     }
 
-    /// Sends again what is known not to be done.
+    /// Sends a request, and retries it for as long as it is known not to have been applied.
     pub(super) async fn send(&mut self, call: &Call) -> Result<Sent, Error> {
         loop {
             match self.engine.batcher.ask(call).await {
                 Ok(answer) => return Ok(Sent::Done(answer)),
-                // Of an item of a batch; the client sees to any other.
+                // Only a batch item's 401 arrives here. The client handles all others.
                 Err(Fault::Refused(refusal)) if refusal.status == 401 => {
                     return Err(Error::Login(refusal));
                 }
@@ -52,7 +53,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// A record that fails again and again in an instance that is well is at fault itself.
+    /// Handles a 500 response. If a record fails repeatedly while the instance is healthy, the
+    /// record is the cause and is rejected.
     async fn internal_error(&mut self, refusal: Refusal) -> Result<Sent, Error> {
         self.internal_errors += 1;
         if self.internal_errors >= self.engine.client.connection.retries.attempts.max(2) {
@@ -66,7 +68,7 @@ impl<'a> Attempts<'a> {
         Ok(Sent::Unknown(Fault::Failed(refusal)))
     }
 
-    /// Until it answers at all, if only that the table may not be read.
+    /// Waits until the instance responds. A rejection, such as a denied read, counts as a response.
     pub(super) async fn await_instance(&mut self) -> Result<(), Error> {
         let ping = Call::ping(self.job.write.as_ref().map_or("", |write| &write.table));
         loop {
@@ -78,7 +80,7 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// What changes nothing is sent again whatever became of it.
+    /// Sends a read-only request, and retries it even after an unknown outcome.
     pub(super) async fn read<T>(
         &mut self,
         call: &Call,
@@ -113,7 +115,8 @@ impl<'a> Attempts<'a> {
         sleep(time).await;
     }
 
-    /// A request that the instance itself has ended needs no settling.
+    /// Waits before a retry. A request that the instance has ended needs only the backoff, and any
+    /// other must settle.
     pub(super) async fn pause_or_settle(&mut self, fault: &Fault) {
         match fault {
             Fault::Failed(_) => self.pause(fault).await,
@@ -121,7 +124,7 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Whoever had the partition before may have left a request under way.
+    /// Waits until `until`, because the partition's previous owner may have left a request running.
     pub(super) async fn settle_earlier_run(&self, until: Instant) {
         let left = until.saturating_duration_since(Instant::now());
         if !left.is_zero() {

@@ -1,5 +1,6 @@
-//! The Batch API: requests that wait at the same time travel together. It goes on after an item that fails, which
-//! would break a lane's order; but no two that wait are of one lane.
+//! Combines concurrently waiting requests into one Batch API request. The API continues after a
+//! failed item, which could break a lane's order, but no two waiting requests belong to the same
+//! lane.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use crate::call::{Call, JSON};
 use crate::client::{Client, Turn};
 use crate::error::Error;
 
-/// A longer body travels alone, so that a hundred stay below the API's 5 MB.
+/// Maximum body size of a batched request, in bytes. Larger ones are sent alone, so that a hundred
+/// stay below the API's 5 MB limit.
 const LONGEST: usize = 32 << 10;
 
 type Item = (Call, oneshot::Sender<Result<Answer, Fault>>);
@@ -24,7 +26,7 @@ pub(super) struct Batcher {
     client: Arc<Client>,
     size: usize,
     items: mpsc::Sender<Item>,
-    /// Dropping it aborts the gathering, and the batches under way.
+    /// The task that collects batches. Dropping it also aborts the batches in flight.
     _gatherer: JoinSet<()>,
 }
 
@@ -36,13 +38,13 @@ impl Batcher {
         Self { client, size, items, _gatherer: gatherer }
     }
 
-    /// As [`Client::ask`].
+    /// Makes one attempt like [`Client::ask`], as part of a batch if possible.
     pub(super) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
         if self.size == 1 || call.body.len() > LONGEST {
             return self.client.ask(call).await;
         }
         let (answer, answered) = oneshot::channel();
-        // Where nobody takes it, nobody answers either.
+        // If the send fails, the reply channel is dropped too, which the next line reports.
         let _ = self.items.send((call.clone(), answer)).await;
         answered.await.unwrap_or(Err(Fault::Fatal(Error::Panicked)))
     }
@@ -53,7 +55,7 @@ async fn gather(client: Arc<Client>, mut waiting: mpsc::Receiver<Item>, size: us
     while let Some(first) = waiting.recv().await {
         let turn = client.turn().await;
         let items = [first].into_iter().chain(std::iter::from_fn(|| waiting.try_recv().ok()));
-        // What nobody waits for is of a partition that is another task's by now.
+        // A request whose caller is gone belongs to a partition that has moved to another task.
         let items = items.filter(|(_, answer)| !answer.is_closed()).take(size).collect();
         under_way.spawn(send(Arc::clone(&client), turn, items));
         while under_way.try_join_next().is_some() {}
@@ -89,13 +91,13 @@ fn batch(calls: &[Call]) -> Call {
 
 fn body(outcome: Result<Answer, Fault>) -> Result<Value, Fault> {
     match outcome {
-        // It is the batch that is refused, and none of its rows.
+        // The batch itself was rejected, which says nothing about its rows.
         Err(Fault::Refused(refusal)) => Err(Fault::Fatal(Error::Refused(refusal))),
         outcome => serde_json::from_slice(&outcome?.body).map_err(|_| misshapen()),
     }
 }
 
-/// The answer to one request of a batch.
+/// Extracts the response to one request from a batch response.
 pub(crate) fn item(body: &Value, id: usize) -> Result<Response<Bytes>, Fault> {
     let id = id.to_string();
     let list = |name: &str| body[name].as_array().into_iter().flatten();

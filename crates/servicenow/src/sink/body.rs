@@ -1,4 +1,4 @@
-//! The body of a write from a record's value: columns and their texts. Pure.
+//! Builds the body of a write, a map from columns to strings, from a record's value. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::write::ID_HEADER;
 use crate::clock::Second;
 use crate::keys::{choice, ensure};
 
-/// Whoever sets the instance's own stamps hides the change from all who poll.
+/// Fields that are not sent by default. Setting the instance's own timestamps would hide the change
+/// from every poller.
 const RESERVED: [&str; 7] = [
     "sys_id",
     "sys_created_on",
@@ -46,7 +47,8 @@ enum Nested {
 pub(super) struct Mapping {
     renames: BTreeMap<String, String>,
     allowed: BTreeSet<String>,
-    /// The reserved ones among them, unless they are allowed.
+    /// Fields that are never sent: the denylist, plus the reserved fields that are not in the
+    /// allowlist.
     denied: BTreeSet<String>,
     nulls: Nulls,
     nested: Nested,
@@ -124,7 +126,7 @@ impl Mapping {
     }
 }
 
-/// The text of a key, value or header that is one.
+/// Returns a key, value or header as text, if it is a string or UTF-8 bytes.
 pub(super) fn text(value: &Value) -> Option<&str> {
     match value {
         Value::String(text) => Some(text),
@@ -133,7 +135,7 @@ pub(super) fn text(value: &Value) -> Option<&str> {
     }
 }
 
-/// The fields of a struct, a map, or a JSON object in a text.
+/// Returns the fields of a struct, a map, or a string that contains a JSON object.
 pub(super) fn fields(SchemaAndValue { schema, value }: &SchemaAndValue) -> Option<Fields> {
     let parsed = text(value).map(|text| serde_json::from_str(text).unwrap_or_default());
     let Json::Object(fields) = parsed.unwrap_or_else(|| json(value, schema.as_ref())) else {

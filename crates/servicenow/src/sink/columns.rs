@@ -1,4 +1,5 @@
-//! Which fields a table has no column for. The instance would drop them in silence.
+//! A cache of table definitions, used to detect fields that have no column. The instance would drop
+//! such fields silently.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,11 +13,12 @@ use crate::client::Client;
 use crate::dictionary::{self, Definition};
 use crate::error::Error;
 
-/// How long the dictionary's word holds that a column is there, and that it is not.
+/// Cache lifetime of a definition that has all of a write's columns. `UNKNOWN_FOR` applies if a
+/// column is missing.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
 const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
-/// By table, with when they were read.
+/// Cached definitions by table, each with the time at which it was read.
 #[derive(Default)]
 pub(super) struct Columns(Mutex<HashMap<String, (Instant, Arc<Definition>)>>);
 

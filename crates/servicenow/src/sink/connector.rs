@@ -1,4 +1,4 @@
-//! The sink as the worker sees it.
+//! The sink's `SinkConnector` implementation.
 
 use highwater_connector::{Config, ConfigDef, ConnectorError, Problem, SinkConnector, SinkTask};
 
@@ -8,14 +8,15 @@ use super::task::WritingTask;
 use crate::error::invalid;
 use crate::instances::Instances;
 
-/// Creates, updates and deletes rows of an instance: at least once, in the order of each partition.
+/// A sink that creates, updates and deletes rows of an instance. Delivery is at least once, in the
+/// order of each partition.
 pub struct ServiceNowSink {
     instances: Instances,
     definition: ConfigDef,
 }
 
 impl ServiceNowSink {
-    /// One that shares the limits of these instances.
+    /// Creates a sink that shares the request limits in `instances`.
     pub fn new(instances: Instances) -> Self {
         Self { instances, definition: ConfigDef::new([crate::keys::KEYS, keys::KEYS].concat()) }
     }

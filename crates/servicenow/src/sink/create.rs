@@ -1,4 +1,5 @@
-//! Creates. A POST has no idempotency key: whoever repeats one of unknown outcome may make the row twice.
+//! Row creation. A POST has no idempotency key, so retrying one whose outcome is unknown can create
+//! the row twice.
 
 use http::Method;
 
@@ -15,7 +16,7 @@ use crate::error::Error;
 use crate::query::is_literal;
 use crate::row::Row;
 
-/// Bytes of a correlation value, which has to fit into a URL.
+/// Maximum length of a correlation value in bytes, because the value must fit into a URL.
 const LONGEST_VALUE: usize = 1_000;
 
 impl Writer<'_> {
@@ -36,7 +37,8 @@ impl Writer<'_> {
             self.call(Method::POST, &write.table, &write.body)
         };
         loop {
-            // Else an outage would make every waiting create an ambiguous one.
+            // Wait for the instance first. Otherwise an outage would make every waiting create
+            // ambiguous.
             if self.engine.state().is_in_doubt {
                 self.attempts.await_instance().await?;
                 self.engine.state().is_in_doubt = false;
@@ -58,7 +60,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The primary key refuses a second row, however late the first comes.
+    /// Creates a row with an ID derived from the record. The primary key prevents a duplicate,
+    /// however late the first request arrives.
     async fn create_derived(&mut self, write: &Write) -> Outcome {
         let own = write.body.get("sys_id").filter(|id| !id.is_empty());
         let id =
@@ -68,7 +71,7 @@ impl Writer<'_> {
                 Sent::Done(answer) => return Ok(Written { id: Some(id), ..answer.into() }),
                 sent => sent,
             };
-            // Releases differ in how they refuse it.
+            // Look the row up, because ServiceNow releases report a duplicate key differently.
             let Found { ids, hidden } = self.find(write, "sys_id", &id).await?;
             match sent {
                 Sent::Refused(refusal) if ids.len() + hidden == 0 => {
@@ -77,14 +80,15 @@ impl Writer<'_> {
                 Sent::Unknown(fault) if ids.len() + hidden == 0 => {
                     self.attempts.pause(&fault).await
                 }
-                // Another record may have made it.
+                // Another record may have created the row with this ID.
                 _ if own.is_some() => return self.update(write, &id).await,
                 _ => return Ok(Written { status: 200, id: Some(id), ..Written::default() }),
             }
         }
     }
 
-    /// A POST follows only a look-up that found nothing, and that began when all earlier POSTs had settled.
+    /// Creates or updates the row with the record's correlation value. A POST is sent only after an
+    /// empty lookup that began once all earlier POSTs had settled.
     async fn create_correlated(&mut self, write: &Write, column: &str) -> Outcome {
         let value = write.body.get(column).filter(|it| is_literal(it) && it.len() <= LONGEST_VALUE);
         let unusable =
@@ -114,7 +118,7 @@ impl Writer<'_> {
         }
     }
 
-    /// A POST that names the row's id.
+    /// Sends a POST that sets the new row's `sys_id`.
     pub(super) async fn post_as(&mut self, write: &Write, id: &str) -> Result<Sent, Error> {
         let mut body = write.body.clone();
         body.insert("sys_id".to_owned(), id.to_owned());
@@ -125,7 +129,8 @@ impl Writer<'_> {
     }
 }
 
-/// The instance drops a value that the user may not set, and cuts one that is too long.
+/// Checks that the returned row has `value` in `column`. The instance drops a value that the user
+/// may not set, and truncates one that is too long.
 fn bearing(answer: Answer, column: &str, value: &str) -> Result<Answer, Error> {
     let row = Row::parse(&answer.result);
     match row.text("sys_id").filter(|_| row.text(column) != Some(value)) {

@@ -1,5 +1,5 @@
-//! Keeps lanes at work, and sees to it that a record is complete only once it is written or its rejection is on
-//! its way to a topic.
+//! Runs the lanes' jobs. A record is complete only once it is written, or once its rejection is
+//! queued for a topic.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -36,13 +36,13 @@ pub(super) struct Engine {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) lanes: Lanes,
-    /// By the numbers of their jobs.
+    /// The running jobs, by job number.
     pub(super) at_work: BTreeMap<u64, Work>,
-    /// Not in the log yet. No offset moves before they are.
+    /// Reports that are not in the log yet. No offset advances until they are.
     pub(super) receipts: Vec<Receipt>,
-    /// What ends the task.
+    /// The error that ends the task.
     pub(super) failure: Option<ConnectorError>,
-    /// Whether the last create had no clear answer.
+    /// Whether the last create had an unknown outcome.
     pub(super) is_in_doubt: bool,
     pub(super) written: u64,
     pub(super) rejected: u64,
@@ -68,10 +68,10 @@ impl Drop for Work {
     }
 }
 
-/// Why a record takes long.
+/// The reason why a record's write is delayed.
 pub(super) struct Wait {
     pub(super) why: String,
-    /// Whether `snow.retry.*` is used up.
+    /// Whether the `snow.retry.*` limits are exhausted.
     pub(super) is_exhausted: bool,
     /// The end of a wait that no failure has caused.
     pub(super) held_until: Option<Instant>,
@@ -84,7 +84,7 @@ impl Engine {
         context: Arc<dyn SinkContext>,
     ) -> Arc<Self> {
         let batcher = Batcher::start(Arc::clone(&client), settings.batch_size, settings.in_flight);
-        // An alert on an increase misses a counter that begins at 1.
+        // Start the counters at 0, because an alert on an increase misses a counter that begins at 1.
         for name in Rejection::CLASSIFICATIONS {
             client.counters.by("classification", name).add(counters::REJECTIONS, 0);
         }
@@ -97,7 +97,7 @@ impl Engine {
         self.state.lock()
     }
 
-    /// Changes the state, and begins what may be begun then.
+    /// Applies a change to the state, then starts every job that has become ready.
     pub(super) fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);
@@ -136,7 +136,7 @@ impl Engine {
         let ended = AssertUnwindSafe(self.handle(&job)).catch_unwind().await;
         let ended =
             ended.unwrap_or_else(|_| Err(Error::Panicked.about(ErrorKind::Sink, &job.subject())));
-        // A create is what must least be delivered again.
+        // Commit promptly after a create, because redelivering a create does the most harm.
         let is_urgent = job.write.as_ref().is_ok_and(|it| it.operation == Operation::Create);
         self.change(|state| {
             state.at_work.remove(&job.number);
@@ -158,7 +158,8 @@ impl Engine {
             Err(Setback::Rejected(it)) => {
                 self.rejected(job, &it, writer.attempts.backoff.failures()).await?
             }
-            // The row is made: the task stops behind the record, or each restart would make another.
+            // The row was created, so the task stops after this record. Otherwise each restart
+            // would create another row.
             Err(Setback::Fatal(error @ Error::IdentityIgnored { .. })) => {
                 self.state().failure.get_or_insert(error.about(ErrorKind::Sink, &job.subject()));
             }

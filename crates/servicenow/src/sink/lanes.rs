@@ -1,5 +1,5 @@
-//! The records that are accepted and not complete: which may be written next, and up to where offsets may move.
-//! Pure. A lane has one record at work at most, and takes them in order.
+//! Tracks the accepted, incomplete records: which may be written next, and how far offsets may
+//! advance. No I/O. Each lane writes its records in order, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,37 +12,40 @@ use super::settings::Settings;
 use super::write::{Operation, Write};
 use crate::error::change_offsets;
 
-/// What may wait. It is much, since records come partition by partition and lanes work side by side.
+/// Maximum number of queued records. It is large because records arrive partition by partition,
+/// while lanes run in parallel.
 pub(super) const MOST_RECORDS: usize = 10_000;
 pub(super) const MOST_BYTES: usize = 32 << 20;
 
-/// A partition, and what tells its lanes apart.
+/// A lane's identity: a partition, and a key that distinguishes the lanes within it.
 type Lane = (TopicPartition, Bytes);
 
-/// When a partition was taken over.
+/// The time at which a partition was assigned to this task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opened {
     pub(super) at: Instant,
-    /// The same by the clock that records are stamped by.
+    /// The assignment time in Unix milliseconds, comparable with record timestamps.
     pub(super) millis: i64,
-    /// Nothing is written before.
+    /// The time before which nothing is written, so that earlier writes can settle.
     pub(super) unsettled_until: Instant,
 }
 
 #[derive(Debug)]
 pub(super) struct Job {
-    /// In the order of acceptance.
+    /// Sequence number, in order of acceptance.
     pub(super) number: u64,
     pub(super) record: SinkRecord,
     pub(super) write: Result<Write, String>,
     pub(super) opened: Opened,
     lane: Lane,
-    /// What is done ahead of a record that hangs or fails is delivered again, even after an orderly stop.
+    /// Whether the job may run ahead of earlier records. A record written ahead of one that hangs
+    /// or fails is redelivered, even after a clean stop.
     may_overtake: bool,
 }
 
 impl Job {
-    /// Whether it is old enough to have been written by whoever had its partition before.
+    /// Returns true if the record is old enough to have been written by the partition's previous
+    /// owner.
     pub(super) const fn may_be_repeat(&self) -> bool {
         self.record.original.timestamp <= self.opened.millis
     }
@@ -74,18 +77,19 @@ impl Job {
 #[derive(Debug)]
 struct Partition {
     opened: Opened,
-    /// The numbers of its jobs.
+    /// The numbers of the partition's incomplete jobs.
     incomplete: BTreeSet<u64>,
-    /// The greatest number of a job that was begun.
+    /// The highest number of any job that has started.
     begun: u64,
-    /// Whether only jobs below `begun` may begin, so that what is complete comes to have no gaps.
+    /// Whether only jobs below `begun` may start, so that the completed records end up without
+    /// gaps.
     is_draining: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The first of each is ready, at work, or has failed.
+    /// The queued jobs of each lane. The first job of a lane is ready, running or failed.
     lanes: BTreeMap<Lane, VecDeque<Arc<Job>>>,
     ready: BTreeMap<u64, Arc<Job>>,
     accepted: u64,
@@ -101,7 +105,7 @@ impl Lanes {
         self.partitions.insert(name.clone(), partition);
     }
 
-    /// Whether there was room for it.
+    /// Queues a record. Returns false if the queue is full or the partition is not open.
     pub(super) fn push(&mut self, record: &SinkRecord, settings: &Settings) -> bool {
         let has_room = self.waiting < MOST_RECORDS && self.bytes < MOST_BYTES;
         let Some(partition) = self.partitions.get_mut(&record.original.from).filter(|_| has_room)
@@ -131,7 +135,7 @@ impl Lanes {
         true
     }
 
-    /// The oldest that may be written now.
+    /// Removes and returns the oldest job that may start now.
     pub(super) fn begin(&mut self) -> Option<Arc<Job>> {
         let number = self.ready.values().find(|job| self.may_begin(job))?.number;
         let job = self.ready.remove(&number)?;
@@ -147,7 +151,8 @@ impl Lanes {
         is_open && (job.may_overtake || partition.incomplete.first() == Some(&job.number))
     }
 
-    /// Lets its lane go on, unless the partition was closed meanwhile.
+    /// Completes a job and makes its lane's next job ready. Does nothing if the partition was
+    /// closed meanwhile.
     pub(super) fn complete(&mut self, job: &Job) {
         let Some(lane) = self.lanes.get_mut(&job.lane) else { return };
         if lane.pop_front_if(|first| first.number == job.number).is_none() {
@@ -163,7 +168,7 @@ impl Lanes {
         }
     }
 
-    /// Whether a later record of its lane deletes its row.
+    /// Returns true if a later record in the job's lane deletes the same row.
     pub(super) fn is_doomed(&self, job: &Job, write: &Write) -> bool {
         let later = self.lanes.get(&job.lane).into_iter().flatten().flat_map(|later| &later.write);
         later
@@ -171,7 +176,8 @@ impl Lanes {
             .any(|it| it.id == write.id && it.table == write.table)
     }
 
-    /// Up to the first record of each partition that is not complete.
+    /// Returns the offsets that may be committed: up to the first incomplete record of each
+    /// partition.
     pub(super) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
         let mut durable = accepted.clone();
         for first in self.lanes.values().filter_map(VecDeque::front) {

@@ -1,4 +1,4 @@
-//! What becomes of a record.
+//! The outcome of writing a record.
 
 use highwater_connector::text::row_data;
 
@@ -24,7 +24,7 @@ impl From<Answer> for Written {
     }
 }
 
-/// A refusal that leaves things as they should be.
+/// Treats an error response as a success, because the table is already in the intended state.
 impl From<Refusal> for Written {
     fn from(Refusal { status, request_id, .. }: Refusal) -> Self {
         Self { status, request_id, ..Self::default() }
@@ -33,9 +33,9 @@ impl From<Refusal> for Written {
 
 #[derive(Debug)]
 pub(super) enum Setback {
-    /// Of this record: `behavior.on.api.errors` decides.
+    /// A failure of this record only, which `behavior.on.api.errors` handles.
     Rejected(Rejection),
-    /// All records would meet it, so none goes to an error topic for it.
+    /// A failure that would affect every record, so no record is sent to an error topic for it.
     Fatal(Error),
 }
 
@@ -53,7 +53,7 @@ impl From<Rejection> for Setback {
 
 #[derive(Debug)]
 pub(super) enum Rejection {
-    /// It cannot be made a request.
+    /// The record cannot be converted into a request.
     Record(String),
     Refused(Refusal),
     Ambiguous(String),

@@ -1,4 +1,4 @@
-//! The records of the success topic and of the error topic.
+//! Builds the reports for the success topic and the error topic.
 
 use std::sync::Arc;
 
@@ -10,16 +10,17 @@ use super::keys;
 use super::lanes::Job;
 use super::outcome::{Rejection, Written};
 
-/// Bytes of a body that a report holds: one that the log refuses would stop the task.
+/// Maximum size of a request body in a report, in bytes. A report that the log rejects would stop
+/// the task.
 const LONGEST_BODY: usize = 256 << 10;
 
-/// OSO's connector has this prefix on all reporter keys.
+/// The prefix that OSO's connector has on all reporter keys.
 const OSO_PREFIX: &str = "snow.sink.";
 
 /// A header that marks a record as a report.
 pub(super) const OFFSET_HEADER: &str = "snow.source.offset";
 
-/// Headers, and where their values stand in the report.
+/// The report's headers, each with the JSON pointer of its value in the report.
 const HEADERS: [(&str, &str); 6] = [
     ("snow.source.topic", "/source/topic"),
     ("snow.source.partition", "/source/partition"),

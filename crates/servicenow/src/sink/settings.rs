@@ -1,4 +1,4 @@
-//! The sink's keys, read and checked.
+//! The sink's validated settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) enum Routing {
     ByHeader { header: String, allowed: Vec<String> },
 }
 
-/// How a record's operation is chosen. The header takes precedence in every mode.
+/// The strategy for choosing a record's operation. The header takes precedence in every mode.
 #[derive(Debug)]
 pub(super) struct Operations {
     /// Name of the header; empty if no header is read.
@@ -33,16 +33,16 @@ pub(super) struct Operations {
     pub(super) fixed: Option<Operation>,
 }
 
-/// What keeps a create from being done twice.
+/// The strategy that prevents duplicate rows when a create has an unknown outcome.
 #[derive(Debug)]
 pub(super) enum Creates {
-    /// Nothing.
+    /// No protection: the create is retried, which can duplicate the row.
     Repeated,
-    /// It is never repeated after an unknown outcome.
+    /// The create is never retried after an unknown outcome.
     Once,
-    /// The row is looked for by this column first.
+    /// The row is first looked up by this column.
     Correlated(String),
-    /// The row's id follows from the record.
+    /// The row's ID is derived from the record.
     Derived,
 }
 
@@ -208,7 +208,8 @@ fn operations(config: &Config) -> Result<Operations, Problem> {
     })
 }
 
-/// Names the keys that are set without effect. OSO's connector accepts them, too.
+/// Returns a warning for each key that is set but has no effect. OSO's connector accepts these keys
+/// too.
 fn warnings(config: &Config) -> Vec<String> {
     let of_modes = [
         (keys::OPERATION_FIXED, "fixed", config.given(keys::OPERATION_FIXED).is_some()),

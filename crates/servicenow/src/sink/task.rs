@@ -1,5 +1,5 @@
-//! The sink's task. `put` only queues, since a write may have to wait for minutes and the task must stay in its
-//! group; `pre_commit` says what is complete.
+//! The sink's task. `put` only queues records, because a write may wait for minutes and the task
+//! must stay in its consumer group. `pre_commit` reports the completed records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +25,11 @@ use crate::error::{Error, invalid};
 use crate::instances::Instances;
 use crate::keys::ensure;
 
-/// How long writes that are at work are waited for at a stop or a failure: within the worker's own patience.
+/// Maximum wait for running writes at a stop or a failure. It is shorter than the worker's own
+/// timeout.
 const DRAIN: Duration = Duration::from_secs(7);
 
-/// How long a start waits for the answer to its probe.
+/// Timeout of the probe request at startup.
 const PROBE: Duration = Duration::from_secs(2);
 
 pub(super) struct WritingTask {
@@ -43,12 +44,14 @@ impl WritingTask {
         Self { instances, config, settings: Arc::new(settings), engine: None }
     }
 
-    /// The default before the start and after the stop.
+    /// Applies a change to the engine's state. Returns the default value before the start and after
+    /// the stop.
     fn change<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         self.engine.as_ref().map(|engine| engine.change(change)).unwrap_or_default()
     }
 
-    /// Its own reports would be written to the instance, and reported again.
+    /// Rejects a partition of the sink's own report topics. Those reports would be written to the
+    /// instance and reported again.
     fn check_topic(&self, partition: &TopicPartition) -> Result<(), Problem> {
         let Reporter { success_topic, error_topic, .. } = &self.settings.reporter;
         let topics = [(keys::SUCCESS_TOPIC, success_topic), (keys::ERROR_TOPIC, error_topic)];
@@ -58,7 +61,8 @@ impl WritingTask {
         })
     }
 
-    /// Its request may be under way: the next task of this server that has the partition waits for it.
+    /// Notes that a job's request may still be running, so that this server's next task for the
+    /// partition waits for it.
     fn abandon(&self, work: &Work) {
         let place = (self.config.connector().to_owned(), work.job.record.original.from.clone());
         let mut unsettled = self.instances.unsettled.lock();
@@ -83,14 +87,14 @@ impl WritingTask {
     }
 }
 
-/// A task that is cut writes no more.
+/// Stops all writes when the task is aborted.
 impl Drop for WritingTask {
     fn drop(&mut self) {
         self.end();
     }
 }
 
-/// Of a record that has used up `snow.retry.*`.
+/// Returns an error if a running record has exhausted the `snow.retry.*` limits.
 fn exhaustion(state: &State) -> Option<ConnectorError> {
     state.at_work.values().find_map(|work| {
         let wait = work.wait.as_ref().filter(|wait| wait.is_exhausted)?;
@@ -106,7 +110,8 @@ fn takes_more(State { failure, receipts, .. }: &State) -> bool {
     failure.is_none() && receipts.len() < MOST_RECORDS && bytes < MOST_BYTES
 }
 
-/// A wrong login or table is told at once, and not with the first record. All else may pass.
+/// Reports a wrong login or table at startup, instead of at the first record. Other failures may be
+/// transient, and are ignored.
 async fn probe(client: &Client, routing: &Routing) -> Result<(), ConnectorError> {
     let table = match routing {
         Routing::Fixed(table) => Some(table),

@@ -1,4 +1,4 @@
-//! What a record asks of the instance: table, operation, row and body. Pure.
+//! Converts a record into a write: table, operation, row ID and body. No I/O.
 
 use highwater_connector::{LogRecord, SinkRecord, Value};
 use serde::Deserialize;
@@ -42,10 +42,10 @@ enum Stated {
 pub(super) struct Write {
     pub(super) table: String,
     pub(super) operation: Operation,
-    /// That which the record names. All but a create have one.
+    /// The row ID that the record specifies. Every operation except a create has one.
     pub(super) id: Option<String>,
     pub(super) body: Body,
-    /// Whether the record had any, before they were filtered.
+    /// Whether the record had any fields before filtering.
     pub(super) had_fields: bool,
 }
 
@@ -70,12 +70,13 @@ impl Write {
         Ok(Self { table: table(record, &settings.routing)?, operation, id, body, had_fields })
     }
 
-    /// Whether doing it again would make another row.
+    /// Returns true for a create that would add a second row if it were repeated.
     pub(super) fn is_blind_create(&self, creates: &Creates) -> bool {
         self.operation == Operation::Create && matches!(creates, Creates::Once | Creates::Repeated)
     }
 
-    /// What tells its row from others, where anything does.
+    /// Returns the value that identifies the target row: its correlation value or ID, if there is
+    /// one.
     pub(super) fn row(&self, creates: &Creates) -> Option<&String> {
         match (self.operation, creates) {
             (Operation::Create, Creates::Correlated(column)) => self.body.get(column),
@@ -84,8 +85,8 @@ impl Write {
     }
 }
 
-/// The id of the row that a record creates. Its timestamp takes part since a topic that is made anew has the
-/// same offsets again, and a create that is taken for a repeat is lost.
+/// Derives the ID of the row that a record creates. The timestamp is included because a recreated
+/// topic reuses offsets, and a create that is mistaken for a duplicate would be lost.
 pub(super) fn derived_id(
     table: &str,
     LogRecord { from, offset, timestamp, .. }: &LogRecord,
@@ -95,7 +96,8 @@ pub(super) fn derived_id(
     hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The header converter makes a number of what looks like one, so the bytes count then.
+/// Returns a header as trimmed text. Falls back to the raw bytes, because the header converter
+/// turns numeric-looking text into a number.
 fn header<'a>(record: &'a SinkRecord, name: &str) -> Option<&'a str> {
     let converted = record.headers.iter().rfind(|header| &*header.name == name)?;
     let raw = || str::from_utf8(&record.original.headers.iter().rfind(|it| it.0 == name)?.1).ok();
@@ -158,7 +160,8 @@ fn check_header_names(record: &SinkRecord, operation: &str) -> Result<(), String
     Ok(())
 }
 
-/// A header with a null value counts as absent, as in OSO's connector.
+/// Returns true if the record has the header. A header with a null value counts as absent, as in
+/// OSO's connector.
 fn has_header(record: &SinkRecord, name: &str) -> bool {
     let last = record.headers.iter().rfind(|it| !name.is_empty() && &*it.name == name);
     last.is_some_and(|it| {
@@ -190,7 +193,8 @@ fn stated_operation(record: &SinkRecord, settings: &Settings) -> Result<Stated, 
     }))
 }
 
-/// The JSON converter also returns null for an empty value and for the text `null`.
+/// Checks that a null value is a real tombstone. The JSON converter also returns null for an empty
+/// value and for the text `null`.
 fn check_tombstone(record: &LogRecord) -> Result<(), String> {
     match record.value.as_deref().map(<[u8]>::trim_ascii) {
         Some(b"" | b"null") => Err("the record value is empty or the text null; only a tombstone \
@@ -275,7 +279,8 @@ fn id(
     Ok(Some(first))
 }
 
-/// An id that is passed over would turn an update into a create.
+/// Returns a string field. Another type is an error, because ignoring an ID would turn an update
+/// into a create.
 fn field<'a>(fields: Option<&'a Fields>, name: &str) -> Result<Option<&'a str>, String> {
     let found = fields.and_then(|fields| fields.get(name)).filter(|value| !value.is_null());
     found
@@ -287,7 +292,8 @@ pub(super) fn is_guid(id: &str) -> bool {
     id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Instances have ids such as `global` and `glide.maint`, too.
+/// Validates and normalizes a `sys_id`. Besides GUIDs, instances have IDs such as `global` and
+/// `glide.maint`.
 fn checked(id: &str) -> Result<String, String> {
     let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     if !is_plain || id.len() > 32 || id.starts_with('.') {

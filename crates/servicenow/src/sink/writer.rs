@@ -1,4 +1,4 @@
-//! Does the write of one record, for as long as it takes. Creates stand in `create.rs`.
+//! Writes one record, retrying for as long as necessary. Creates are in `create.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,19 +21,20 @@ use crate::dictionary::Definition;
 use crate::error::Error;
 use crate::query::escaped;
 
-/// Rows that a look-up reads: the collation may find more than those that have the very value.
+/// Maximum number of rows that a lookup reads. The database's collation may match more rows than
+/// have the exact value.
 const LOOK_UP: usize = 20;
 
-/// Fields that a rejection names.
+/// Maximum number of fields named in a rejection.
 const NAMED: usize = 10;
 
-/// Bytes of column names in a URL. Beyond that, all columns are requested.
+/// Maximum length of the column list in a URL, in bytes. Beyond that, all columns are requested.
 const LONGEST_FIELD_LIST: usize = 2_000;
 
-/// The rows that have a value.
+/// The rows that a lookup by column value matched.
 pub(super) struct Found {
     pub(super) ids: Vec<String>,
-    /// Those that are counted and not shown.
+    /// Number of matching rows that were counted but not returned.
     pub(super) hidden: usize,
 }
 
@@ -163,7 +164,7 @@ impl Writer<'_> {
                 Sent::Refused(refusal) if self.find(write, "sys_id", id).await?.ids.is_empty() => {
                     return Err(Rejection::Refused(refusal).into());
                 }
-                // Somebody was quicker.
+                // Another writer created the row first, so retry the update.
                 Sent::Refused(refusal) => self.attempts.pause(&Fault::Refused(refusal)).await,
             }
         }
@@ -185,7 +186,8 @@ impl Writer<'_> {
         }
     }
 
-    /// A 404. For a row that an earlier delivery may have `deleted` it is a success, unless the row is only hidden.
+    /// Handles a 404. If an earlier delivery may have `deleted` the row, the 404 counts as success,
+    /// unless the row is only hidden.
     async fn not_found(
         &mut self,
         write: &Write,
@@ -223,7 +225,8 @@ impl Writer<'_> {
             .sending(json!(body))
     }
 
-    /// A term on a column that the instance does not know matches all rows, so each must show the value.
+    /// Looks up the rows whose `column` equals `value`. A term on an unknown column matches all
+    /// rows, so each returned row must contain the column.
     pub(super) async fn find(
         &mut self,
         write: &Write,

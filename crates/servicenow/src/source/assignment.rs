@@ -1,9 +1,9 @@
-//! Which task reads which table: rendezvous hashing, so that one task more takes tables from the others and
-//! moves none between them.
+//! Assigns tables to tasks by rendezvous hashing. An added task takes tables from the others, and
+//! no table moves between existing tasks.
 
 use sha2::{Digest, Sha256};
 
-/// The aliases of each task that has any.
+/// Divides the aliases among at most `max` tasks. Tasks without an alias are omitted.
 pub(super) fn divide<'a>(aliases: &[&'a str], max: usize) -> Vec<Vec<&'a str>> {
     let tasks = 0..max.min(aliases.len());
     let owner = |alias| tasks.clone().max_by_key(|task| Sha256::digest(format!("{alias}#{task}")));

@@ -1,4 +1,4 @@
-//! The source as the worker sees it.
+//! The source's `SourceConnector` implementation.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -24,14 +24,15 @@ use crate::instances::Instances;
 
 type Properties = BTreeMap<String, String>;
 
-/// Polls tables and views of an instance: at least once, without deletes.
+/// A source that polls tables and views of an instance, with at-least-once delivery. Deletes are
+/// emitted only for tables that enable them.
 pub struct ServiceNowSource {
     instances: Instances,
     definition: ConfigDef,
 }
 
 impl ServiceNowSource {
-    /// One that shares the limits of these instances.
+    /// Creates a source that shares the request limits in `instances`.
     pub fn new(instances: Instances) -> Self {
         Self { instances, definition: Self::definition() }
     }
@@ -47,7 +48,8 @@ fn narrowed(properties: &Properties, aliases: &[&str]) -> Properties {
     own
 }
 
-/// The offset that a change asks for, or why it may not be made and what to do.
+/// Validates an offset change. Returns the requested offset, or the reason for rejecting it and a
+/// remedy.
 fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (String, &'static str)> {
     let read = |wanted: &SourceOffset| {
         let stray = wanted.stray_field(&offset::FIELDS, change.current.as_ref());
@@ -61,7 +63,7 @@ fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (Strin
     };
     let moves = cursors(&current).into_iter().zip(cursors(&wanted));
     for (kind, (from, to)) in ["rows", "deletes"].into_iter().zip(moves) {
-        // Without an id it stands behind its whole second.
+        // A cursor without an ID is positioned after its whole second.
         let [from, to] = [from, to].map(|cursor| match cursor {
             Some(Cursor { second, id }) => (second, id.is_empty(), id),
             None => (table.start.minus(1), true, String::new()),

@@ -1,5 +1,5 @@
-//! The versions of rows that were emitted and will be read again. They are forgotten by time, never by number:
-//! a set of bounded size would emit an overlap that is larger again at each poll.
+//! Tracks the emitted row versions that will be read again. Versions expire by time, never by
+//! count. With a fixed-size set, a larger overlap would be emitted again at every poll.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,7 +9,8 @@ use super::table::{MOD_COUNT, Table};
 use crate::clock::Second;
 use crate::row::{Row, stored};
 
-/// Tells apart what has one timestamp: a hash of id and `sys_mod_count`, or of the whole row where they do not.
+/// Returns a hash that distinguishes row versions with the same timestamp. It covers the ID and
+/// `sys_mod_count`, or the whole row if those are not sufficient.
 pub(super) fn version(row: &Row, table: &Table) -> u128 {
     let text = match row.text(MOD_COUNT).filter(|it| !it.is_empty() && table.has_unique_ids()) {
         Some(count) => format!("{count} {}", row.text(&table.id_column).unwrap_or_default()),
@@ -26,7 +27,7 @@ pub(super) fn version(row: &Row, table: &Table) -> u128 {
 pub(super) struct Dedup(BTreeMap<Second, HashSet<u128>>);
 
 impl Dedup {
-    /// Whether it is new.
+    /// Adds a version. Returns true if it is new.
     pub(super) fn insert(&mut self, second: Second, version: u128) -> bool {
         self.0.entry(second).or_default().insert(version)
     }

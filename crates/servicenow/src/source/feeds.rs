@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::query::{escaped, is_literal};
 
-/// IDs in one lookup, which has to fit into a URL.
+/// Maximum number of IDs in one lookup, which must fit into a URL.
 const IDS_AT_ONCE: usize = 100;
 
 /// The pause while the instance's clock has not reached a new second.

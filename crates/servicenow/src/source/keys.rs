@@ -1,4 +1,4 @@
-//! The source's own keys.
+//! The source's configuration keys.
 
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, List, String as Text};
@@ -56,13 +56,13 @@ config_keys! {
     /// the delay between its timestamp and its becoming visible exceeds this overlap plus the
     /// safety lag.
     "snow.source.overlap.seconds" as OVERLAP: between(0, 86_400), Some("2"), High;
-    /// How long to wait after a second has ended, on the instance's clock, before reading its rows.
+    /// Time to wait after a second has ended, on the instance's clock, before reading its rows.
     "snow.source.safety.lag.seconds" as SAFETY_LAG: between(0, 86_400), Some("1"), Medium;
     /// Expected number of rows per table that are tracked for deduplication, with a hash of 16
     /// bytes each. This is a soft limit: all rows inside the overlap are tracked, and a metric
     /// reports the excess. Rows outside the overlap are not tracked.
     "snow.source.dedup.window.records" as DEDUP_WINDOW: between(1, i64::MAX), Some("50000"), Low;
-    /// How to handle a row without a usable timestamp or ID, or one that exceeds
+    /// Handling of a row without a usable timestamp or ID, or one that exceeds
     /// `snow.http.max.response.bytes`. A full page of rows without a timestamp or ID always fails
     /// the task.
     "snow.source.bad.row.behavior" as BAD_ROW: Choice(&["fail", "skip"]), Some("fail"), Low;
@@ -76,9 +76,8 @@ config_keys! {
     /// Items of the form `column:type`. The types are string, int8, int16, int32, int64, float32,
     /// float64, boolean, bytes, timestamp, date, time, decimal (two places) and decimal(places).
     "snow.source.typed.fields" as TYPED_FIELDS: List, Some(""), Low;
-    /// How the `typed` mode handles rows that do not match the schema. `backward` adds an
-    /// undeclared column as a string. `permissive` also replaces a value of the wrong type with
-    /// null.
+    /// Handling of rows that do not match the schema in `typed` mode. `backward` adds an undeclared
+    /// column as a string. `permissive` also replaces a value of the wrong type with null.
     "snow.source.schema.evolution" as EVOLUTION:
         Choice(&["fail", "backward", "permissive"]), Some("fail"), Low;
     /// Whether to wrap each row in an envelope as `after`. Data streams require the envelope.

@@ -19,7 +19,7 @@ pub(super) fn wanted(
         MoveTarget::Offset(offset) | MoveTarget::Previous { offset, .. } => {
             return Ok(Some(offset.clone()));
         }
-        // A cursor without an id is after its whole second.
+        // A cursor without an ID is positioned after its whole second.
         MoveTarget::Time(time_us) => Second(time_us.div_euclid(1_000_000)).minus(1),
         MoveTarget::Position(text) => Second::parse(text).ok_or_else(|| {
             MoveTarget::invalid(text, "an RFC 3339 time, yyyy-MM-dd HH:mm:ss in UTC")

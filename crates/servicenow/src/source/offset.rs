@@ -28,13 +28,13 @@ pub(super) const FIELDS: [&str; 18] = [
     "snapshot_sys_id",
 ];
 
-/// OSO's form.
+/// The offset version that is compatible with OSO's connector.
 const VERSION: &str = "1";
 
-/// The form with state that an earlier release would silently drop (rule P9).
+/// The offset version for state that an earlier release would silently drop (rule P9).
 const EXTENDED_VERSION: &str = "2";
 
-/// Whether a table has caught up. Both are read in the same way.
+/// Whether a table has caught up. The table is read in the same way in both phases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Phase {
     #[default]
@@ -137,13 +137,13 @@ impl Snapshot {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Offset {
-    /// The greatest of the rows that were emitted as changes.
+    /// The greatest cursor among the rows emitted as changes.
     pub(super) cursor: Option<Cursor>,
     pub(super) phase: Phase,
     fingerprint: String,
     /// A lower bound of the rows that the instance hid since the last complete snapshot began.
     pub(super) hidden_rows: usize,
-    /// The greatest of the `sys_audit_delete` rows that were emitted.
+    /// The greatest cursor among the emitted `sys_audit_delete` rows.
     pub(super) deletes: Option<Cursor>,
     pub(crate) snapshot: Option<Snapshot>,
 }
@@ -161,7 +161,7 @@ impl Offset {
         }
     }
 
-    /// Reads one that must have this fingerprint.
+    /// Parses a stored offset, which must have the `expected` fingerprint.
     pub(crate) fn parse(stored: &SourceOffset, expected: &str) -> Result<Self, String> {
         let text =
             |field| stored.text(field).ok_or(format!("{field} is missing or is not a string"));
@@ -190,7 +190,7 @@ impl Offset {
         })
     }
 
-    /// Reads one that a person wrote, who need give nothing but the timestamp.
+    /// Parses an operator's offset, in which only the timestamp is required.
     pub(super) fn completed(wanted: &SourceOffset, table: &Table) -> Result<Self, String> {
         let mut whole = Self::of(None, table)?.offset();
         whole.set("version", VERSION);
@@ -251,19 +251,20 @@ fn write_cursor(offset: &mut SourceOffset, prefix: &str, cursor: Option<&Cursor>
     }
 }
 
-/// Where reading begins after a restart.
+/// Returns the position at which reading begins after a restart.
 pub(super) fn resumption(table: &Table, stored: Option<&Cursor>) -> Cut {
     let before_start = table.start.minus(1);
     match stored {
         None => Cut::End(before_start),
-        // Without an overlap, the rest of the cursor's own second must not be passed.
+        // Without an overlap, the rest of the cursor's own second must not be skipped.
         Some(cursor) if table.overlap == 0 && !cursor.id.is_empty() => Cut::at(cursor, table),
         Some(cursor) if cursor.second < table.start => Cut::End(cursor.second.minus(table.overlap)),
         Some(cursor) => Cut::End(cursor.second.minus(table.overlap).max(before_start)),
     }
 }
 
-/// Its fields are sorted: compaction and Kafka Connect compare the bytes of a key.
+/// Returns a table's source partition. Its fields are sorted, because compaction and Kafka Connect
+/// compare keys by their bytes.
 pub(crate) fn partition(table: &Table) -> SourcePartition {
     let fields = [
         ("instance", &table.instance),

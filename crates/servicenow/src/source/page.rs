@@ -1,4 +1,4 @@
-//! Asks for the first rows of a window, and believes none that the query should have kept out.
+//! Fetches the first rows of a window, and verifies that each is within the window and in order.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::error::Error;
 use crate::query::{escaped, is_literal};
 use crate::row::Row;
 
-/// A row in its place. It waits as text, which takes a fraction of the memory that its cells do.
+/// A row with its cursor. It is kept as JSON text, which takes a fraction of the memory of parsed
+/// cells.
 #[derive(Debug)]
 pub(crate) struct Placed {
     pub(crate) cursor: Cursor,
@@ -32,7 +33,7 @@ impl Placed {
 }
 
 pub(super) struct Page {
-    /// Without those that were skipped.
+    /// The page's rows, without the skipped ones.
     pub(super) rows: Vec<Placed>,
     pub(super) evidence: Evidence,
     /// The cause of the first skipped row.
@@ -41,15 +42,15 @@ pub(super) struct Page {
     pub(super) missing: BTreeMap<String, usize>,
 }
 
-/// How much is asked for.
+/// The size of a page request, and whether it includes a count.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ask {
     pub(super) limit: usize,
-    /// The count costs the instance a pass over the whole window.
+    /// Whether to request the total count, which makes the instance scan the whole window.
     pub(super) counts: bool,
 }
 
-/// One attempt.
+/// Makes one attempt to fetch the first page of a window.
 pub(super) async fn fetch(
     client: &Client,
     table: &Table,
@@ -77,8 +78,8 @@ async fn list(
 ) -> Result<Answer, Fault> {
     let answer = client.ask(call).await?;
     let Some(query) = counted.filter(|_| answer.count.is_none()) else { return Ok(answer) };
-    // Counted first and read then: rows that leave the window between the two make the count too high, which
-    // costs a request. The other way round it would cost rows.
+    // Count first, then read. Rows that leave the window in between make the count too high, which
+    // costs only a request. The opposite order could lose rows.
     let count = client.ask(&table.scoped(Call::count(&table.name, query))).await?.counted()?;
     Ok(Answer { count: Some(count), ..client.ask(call).await? })
 }
@@ -127,7 +128,7 @@ async fn place(
     let mut page = Page { rows: Vec::new(), evidence, skipped: None, missing: BTreeMap::new() };
     let mut skipped = 0;
     for json in texts {
-        // A page takes longer than other tasks should wait.
+        // Yield to other tasks, because parsing a page takes too long to do at once.
         tokio::task::coop::consume_budget().await;
         let row = Row::parse(json.get().as_bytes());
         let cursor = match cursor(&row, table) {

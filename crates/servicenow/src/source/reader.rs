@@ -1,4 +1,4 @@
-//! Reads one table, sweep after sweep.
+//! Reads one table in repeated sweeps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +22,19 @@ use crate::counters::{self, Counters};
 use crate::error::Error;
 use crate::query::is_literal;
 
-/// How long a vetting holds. When summer time moves a zone off UTC, windows skip an hour. The first row behind
-/// that gap is an hour away, so it always meets a new vetting.
+/// Time for which a table's validation stays valid. When daylight saving time moves a zone off UTC,
+/// windows skip an hour. The first row after that gap is an hour later, so it always triggers a new
+/// validation.
 const VETTING_HOLDS: Duration = Duration::from_secs(600);
 
-/// Pages after which a limit that was halved is doubled.
+/// Number of successful pages after which a reduced page limit is doubled.
 const RECOVERY: u32 = 16;
 
-/// Seconds that a row's timestamp may lie ahead of the instance's clock, nodes being what they are.
+/// Tolerated clock skew between the instance's nodes, in seconds. A row's timestamp may be this far
+/// ahead.
 const SKEW: i64 = 60;
 
-/// How a table stands.
+/// A table's read status.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Standing {
     pub(super) phase: Phase,
@@ -44,22 +46,22 @@ pub(crate) struct Reader {
     client: Arc<Client>,
     pub(super) table: Arc<Table>,
     counters: Counters,
-    /// What lies before it is not read again.
+    /// The position before which rows are not read again.
     settled: Cut,
-    /// The last second in which something was found. It costs nothing to ask for the emptiness behind it again,
-    /// and a row that comes there ever so late is then seen.
+    /// The last second in which a row was found. Querying the empty range after it again is cheap,
+    /// and detects rows that appear there however late.
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
-    /// Of the page before.
+    /// The verdict on the previous page.
     verdict: Verdict,
     ask: Ask,
-    /// Whether this sweep counts only where a page proves nothing without.
+    /// Whether this sweep requests a count only when a page is inconclusive without one.
     spares_counts: bool,
     good_pages: u32,
     dedup: Dedup,
     vetted: Option<Instant>,
-    /// When a probe found no witness, and none came since.
+    /// The time of the last probe that found no row to test with, if no row has arrived since.
     probed_in_vain: Option<Instant>,
     /// Listed columns that no row has had yet.
     unseen_columns: Vec<String>,
@@ -95,7 +97,7 @@ impl Reader {
         }
     }
 
-    /// Probes the table, begins the first sweep, and says its horizon.
+    /// Probes the table, begins the first sweep and returns its horizon.
     pub(crate) async fn open(&mut self) -> Result<Second, Error> {
         self.probe().await?;
         self.begin_sweep()?;
@@ -106,7 +108,7 @@ impl Reader {
         Vetting { client: &self.client, table: &self.table }
     }
 
-    /// Its first request also sets the clock.
+    /// Samples and validates the table. The first request also initializes the clock.
     async fn probe(&mut self) -> Result<(), Error> {
         let sample = self.vetting().sample().await?;
         self.unseen_columns.retain(|column| sample.iter().all(|row| !row.0.contains_key(column)));
@@ -122,7 +124,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The last second that is over, and has been for the safety lag.
+    /// Returns the latest second that ended at least the safety lag ago.
     fn horizon_now(&self) -> Result<Second, Error> {
         Ok(self.client.now()?.minus(self.table.lag + 1))
     }
@@ -173,7 +175,7 @@ impl Reader {
         self.begin_sweep().map(|()| true)
     }
 
-    /// The rows of the next page that were not seen before; none at the horizon.
+    /// Returns the next page's rows that have not been seen before, or `None` at the horizon.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Placed>>, Error> {
         let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
@@ -184,7 +186,8 @@ impl Reader {
         self.ask.counts = !(was_long || self.spares_counts) || self.verdict != Verdict::Advanced;
         self.anchor = self.anchor.max(rows.last().map(|last| last.cursor.second));
         if self.verdict == Verdict::Halved {
-            // More than a page of hidden rows: they are not to be searched through at each poll.
+            // There is more than a page of hidden rows, so avoid searching through them at every
+            // poll.
             self.anchor = self.anchor.max(Some(self.horizon));
             self.counters.add(counters::BISECTIONS, 1);
         }
@@ -204,8 +207,9 @@ impl Reader {
         Ok(Some(rows))
     }
 
-    /// An access rule can hide a column in some rows, which are delivered without it. A column that
-    /// no row has is misspelled or entirely hidden.
+    /// Checks the page for missing columns. An access rule can hide a column in some rows, which
+    /// are delivered without it. A column that no row has is misspelled or entirely hidden, which
+    /// is an error.
     fn check_columns(&mut self, Page { rows, missing, .. }: &Page) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());
@@ -251,7 +255,8 @@ impl Reader {
         });
     }
 
-    /// No row is believed to be the next one before time zone and terms are known to be understood.
+    /// Returns the next page, after validating that the instance interprets the time zone and query
+    /// terms correctly.
     async fn vetted_page(&mut self) -> Result<Option<(Window, Page)>, Error> {
         let mut backoff = self.client.connection.retries.begin();
         while let Some((window, page)) = self.page().await? {
@@ -294,7 +299,7 @@ impl Reader {
             };
             let is_slow = matches!(fault, Fault::Overlong(_) | Fault::Cancelled(_));
             if is_slow && ask.counts && self.verdict == Verdict::Advanced {
-                // It may be the count that takes so long, and a page with rows needs none.
+                // The count may be what is slow, and a page with rows needs no count.
                 (self.ask.counts, self.spares_counts) = (false, true);
             } else if self.ask_for_less(&fault, ask.limit > needed, is_repeat) {
                 is_repeat = true;
@@ -318,7 +323,7 @@ impl Reader {
             _ => return false,
         };
         if is_narrowed {
-            // The same slow window is not to be searched at each poll.
+            // Avoid searching the same slow window at every poll.
             self.anchor = self.anchor.max(Some(self.horizon));
             self.counters.add(counters::NARROWINGS, 1);
             tracing::warn!(%fault, table = self.table.name, "narrowing the time window");

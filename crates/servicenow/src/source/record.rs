@@ -1,4 +1,4 @@
-//! The record of a row: key, headers and envelope.
+//! Builds the record for a row: key, headers and envelope.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use crate::row::Row;
 const ENVELOPE: [&str; 5] = ["before", "after", "source", "op", "ts_ms"];
 const SOURCE: [&str; 2] = ["table", "instance"];
 
-/// Makes the records of a table. Schemas are made once, since converters remember them by identity.
+/// The record builder of a table. Each schema is created once, because converters cache schemas by
+/// identity.
 pub(super) struct Records {
     table: Arc<Table>,
     generation: Generation,
@@ -27,7 +28,7 @@ pub(super) struct Records {
     text: Schema,
     number: Schema,
     source: Schema,
-    /// With the version of the rows' schema that it holds.
+    /// The envelope schema, with the version of the row schema that it contains.
     envelope: Option<(u16, Schema)>,
 }
 
@@ -51,7 +52,8 @@ impl Records {
         self.rows.version.into()
     }
 
-    /// `repeats_from` is the first second that a restart could read again.
+    /// Builds the record for a row. `repeats_from` is the first second that a restart could read
+    /// again.
     pub(super) fn make(
         &mut self,
         feed: Feed,
@@ -108,7 +110,7 @@ impl Records {
         let headers = [
             ("snow.table", self.text(&self.table.name)),
             ("snow.instance", self.text(&self.table.instance)),
-            // Not snow.operation, which a sink would take for a command.
+            // Not `snow.operation`, which a sink would treat as a command.
             ("snow.source.operation", self.text(if is_delete { "DELETE" } else { "UPSERT" })),
             ("snow.extracted_at", SchemaAndValue::of(self.number.clone(), now)),
             ("snow.schema.mode", self.text(self.table.mode.name())),

@@ -1,4 +1,4 @@
-//! A row as a value: a map, or a struct whose schema grows with the columns that come.
+//! Converts a row into a value: a map, or a struct whose schema grows as new columns appear.
 
 use highwater_connector::{Config, Problem, Schema, SchemaAndValue, Struct, Type, Value};
 use indexmap::IndexMap;
@@ -9,10 +9,11 @@ use super::{keys, typed};
 use crate::keys::{choice, needed};
 use crate::row::{Row, stored};
 
-/// How names of schemas begin. It is that of OSO's connector, so that subjects of a registry go on.
+/// Prefix of schema names. It matches OSO's connector, so that existing schema registry subjects
+/// stay valid.
 pub(super) const NAMESPACE: &str = "sh.oso.servicenow";
 
-/// Fields of a struct at most.
+/// Maximum number of fields in a struct.
 const WIDEST: usize = 10_000;
 
 #[derive(Clone, Debug)]
@@ -64,11 +65,11 @@ impl Mode {
     }
 }
 
-/// The schema of a table's rows so far.
+/// The schema of a table's rows, covering the columns seen so far.
 pub(super) struct RowSchema {
     fields: IndexMap<String, Schema>,
     evolution: Evolution,
-    /// None while it lags behind the fields.
+    /// The cached schema. `None` after a field was added, until the schema is rebuilt.
     schema: Option<Schema>,
     pub(super) version: u16,
 }
@@ -105,7 +106,7 @@ impl RowSchema {
         structure(self.schema(table), values)
     }
 
-    /// Place and value of a field, which is added where it is new.
+    /// Returns the index and value of a field, adding the field to the schema if it is new.
     fn field(&mut self, name: &str, cell: &Json) -> Result<(usize, Value), String> {
         if !self.fields.contains_key(name) && self.fields.len() < WIDEST {
             self.fields.insert(name.to_owned(), Schema::new(Type::String).optional(true));
@@ -136,7 +137,7 @@ impl RowSchema {
     }
 }
 
-/// A struct with values at these places.
+/// Builds a struct from pairs of field index and value.
 pub(super) fn structure(
     schema: &Schema,
     values: impl IntoIterator<Item = (usize, Value)>,
@@ -163,7 +164,8 @@ fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
     Value::map(["value", "display_value", "link"].map(|it| (Value::text(it), plain(&cell[it]))))
 }
 
-/// A cell of a map. Display values alone are asked for as both, and reduced here.
+/// Returns a cell's value for a schemaless map. For `display.value=true` the request asks for both
+/// values, so this keeps only the display value.
 fn shown(column: &str, cell: &Json, table: &Table) -> Value {
     match (cell.get("display_value").filter(|_| table.cells == Cells::Displayed), cell.get("link"))
     {

@@ -1,56 +1,60 @@
-//! One pass over a table up to a horizon, which leaves nothing behind that is not proved to be read. Pure.
+//! One pass over a table up to a horizon, which advances only past ranges that are proven to be
+//! read. No I/O.
 //!
-//! The instance sorts, applies the limit, and only then takes out the rows that the user may not see
-//! (KB3047115). So a page proves all up to its last row, and a short or empty one says nothing of what follows.
-//! Only the count before access rules can say that nothing does.
+//! The instance sorts, applies the limit, and only then removes the rows that the user may not see
+//! (KB3047115). A page is therefore complete up to its last row, but a short or empty page says
+//! nothing about later rows. Only the count taken before access rules can prove that no rows
+//! follow.
 
 use super::window::{Cut, Window};
 use crate::clock::Second;
 use crate::error::Error;
 
-/// Rows that an instance is trusted to look at for a page that shows none: it may cap a greater limit in silence.
+/// Number of rows that the instance is trusted to have scanned for a page that shows none. It may
+/// silently cap a larger limit.
 const TRUSTED_PAGE: usize = 1_000;
 
-/// The same where a window has no halves: the API's own default.
+/// Maximum page size for a window that cannot be split. This is the API's default limit.
 const LONGEST_PAGE: usize = 10_000;
 
-/// Windows after which a narrowed width is doubled: empty ones, and ones with rows.
+/// Number of empty windows after which a narrowed width is doubled. `FILLED_WINDOWS` applies to
+/// windows with rows.
 const EMPTY_WINDOWS: u32 = 2;
 const FILLED_WINDOWS: u32 = 16;
 
-/// What a page says of its window.
+/// The facts that a page reveals about its window.
 #[derive(Clone, Debug)]
 pub(super) struct Evidence {
     pub(super) limit: usize,
     pub(super) rows: usize,
-    /// Rows of the window before limit and access rules, where that was asked for.
+    /// Number of rows in the window before the limit and access rules, if a count was requested.
     pub(super) count: Option<usize>,
-    /// Up to where its rows reach.
+    /// The position up to which the page's rows reach.
     pub(super) reach: Option<Cut>,
 }
 
-/// What follows from it.
+/// The result of evaluating a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// A part of the window is read, or all of it.
+    /// Part or all of the window has been read.
     Advanced,
-    /// Nothing, without the count.
+    /// The page proves nothing without a count.
     Uncounted,
-    /// Its first half comes next.
+    /// The window was split, and its first half is read next.
     Halved,
-    /// It has no halves, and must be read with this limit.
+    /// The window cannot be split, and must be read with this limit.
     NeedsLimit(usize),
 }
 
 #[derive(Debug)]
 pub(super) struct Sweep {
-    /// All before it is read.
+    /// The position before which everything has been read.
     pub(super) from: Cut,
-    /// The horizon, and after it the ends of halves, the nearest last.
+    /// A stack of window ends: the horizon, then the ends of split windows, with the nearest last.
     ends: Vec<Cut>,
-    /// [`TRUSTED_PAGE`], or more once a page has shown more.
+    /// The trusted page size: [`TRUSTED_PAGE`], or the largest page returned if that is larger.
     trusted: usize,
-    /// The most seconds in a window, once a query was cancelled.
+    /// Maximum window width in seconds, set once a query has been cancelled.
     width: Option<i64>,
     /// Windows read since the width last changed.
     successes: u32,
@@ -68,7 +72,7 @@ impl Sweep {
         }
     }
 
-    /// What to ask for next; none at the horizon.
+    /// Returns the next window to request, or `None` at the horizon.
     pub(super) fn window(&self) -> Option<Window> {
         let end = self.ends.last()?;
         let last = self.width.map(|width| self.from.next_second().plus(width - 1));
@@ -76,8 +80,9 @@ impl Sweep {
         Some(Window { from: self.from.clone(), to })
     }
 
-    /// Reduces this window and the following ones to a quarter of its time. Without a suitable
-    /// index, the instance sorts the whole window whatever the limit. Returns false for one second.
+    /// Reduces this window and the following ones to a quarter of its duration. Without a suitable
+    /// index, the instance sorts the whole window regardless of the limit. Returns false if the
+    /// window is already one second wide.
     pub(super) fn narrow(&mut self) -> bool {
         let width = self.window().map_or(0, |it| it.to.second().0 - it.from.next_second().0 + 1);
         if width > 1 {
@@ -86,8 +91,8 @@ impl Sweep {
         width > 1
     }
 
-    /// Empty time is crossed quickly. Otherwise the width grows slowly, because a cancelled query
-    /// costs the instance a whole transaction quota.
+    /// Widens a narrowed window after successful reads. Empty ranges widen it quickly. Otherwise it
+    /// grows slowly, because a cancelled query costs the instance a whole transaction quota.
     fn widen(&mut self, is_empty: bool) {
         self.successes = self.successes.saturating_add(1);
         if self.successes >= if is_empty { EMPTY_WINDOWS } else { FILLED_WINDOWS } {
@@ -101,8 +106,8 @@ impl Sweep {
     pub(super) fn take(&mut self, window: Window, evidence: Evidence) -> Result<Verdict, Error> {
         let Evidence { limit, rows, count, reach } = evidence;
         self.trusted = self.trusted.max(rows);
-        // Rows move between the instance's count and its page, so the count is relied on only where it
-        // agrees with the rows, or nothing else is left.
+        // Rows can change between the instance's count and its page, so rely on the count only if
+        // it agrees with the rows, or if there is no other evidence.
         match (reach.filter(|reach| *reach != self.from), count) {
             (_, Some(count)) if count == rows && rows < limit => self.pass(window),
             (Some(reach), _) => {

@@ -1,4 +1,4 @@
-//! What is to be read of one table: the source's keys, read and checked.
+//! The validated source settings for one table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) const DELETED_ID: &str = "documentkey";
 pub(crate) const PREFIX: &str = "snow.table.";
 const MOST_TABLES: usize = 100;
 
-/// What cells hold.
+/// The kind of value that cells contain: stored, displayed or both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cells {
     Stored,
@@ -54,7 +54,7 @@ pub(crate) struct Table {
     pub(crate) id_column: String,
     pub(crate) query: BaseQuery,
     pub(crate) fingerprint: String,
-    /// None for all.
+    /// The columns to read. Empty means all columns.
     pub(crate) columns: Vec<String>,
     pub(crate) cells: Cells,
     pub(crate) excludes_links: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Table {
     category: String,
     pub(crate) batch_size: usize,
     pub(crate) interval: Duration,
-    /// Seconds, both.
+    /// The overlap in seconds. `lag`, the safety lag, is also in seconds.
     pub(crate) overlap: i64,
     pub(crate) lag: i64,
     pub(crate) dedup_bound: usize,
@@ -77,7 +77,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// All tables of a connector.
+    /// Reads the settings of all tables of a connector.
     pub(crate) fn all(config: &Config) -> Result<Vec<Self>, Problem> {
         let aliases = config.list(keys::TABLES);
         ensure(
@@ -111,7 +111,8 @@ impl Table {
         Ok(tables)
     }
 
-    /// The table of a reader; of a task or connector that has several, the first.
+    /// Parses the settings of the first table in a task's or connector's configuration. A reader's
+    /// configuration has only one table.
     pub(crate) fn first(config: &Config) -> Result<Self, Problem> {
         let aliases = [config.list(keys::TASK_TABLES), config.list(keys::TABLES)].concat();
         Self::read(config, aliases.first().unwrap_or(&""))
@@ -220,17 +221,17 @@ impl Table {
         Self { columns, cells: Cells::Stored, ..self.clone() }
     }
 
-    /// Whether no two rows have the same id. In a view, a join repeats it.
+    /// Returns true if no two rows share an ID. In a view, a join can repeat an ID.
     pub(crate) fn has_unique_ids(&self) -> bool {
         self.id_column == "sys_id"
     }
 
-    /// The columns that say which version of which row one is.
+    /// Returns the columns that identify a row and its version.
     pub(crate) fn version_columns(&self) -> [&str; 3] {
         [&self.time_column, &self.id_column, MOD_COUNT]
     }
 
-    /// The first rows that match a query, with the columns that are wanted.
+    /// Builds a request for the first rows that match a query, with the configured columns.
     pub(crate) fn list(&self, query: &str, limit: usize) -> Call {
         let mut columns: Vec<_> = self.columns.iter().map(String::as_str).collect();
         if !columns.is_empty() && !columns.contains(&MOD_COUNT) {
@@ -238,7 +239,7 @@ impl Table {
         }
         self.scoped(Call::list(&self.name, query, limit))
             .with("sysparm_fields", columns.join(","))
-            // Both, so that timestamp and id are there as they are stored.
+            // Request both values, so that the timestamp and ID are available as stored.
             .with(
                 "sysparm_display_value",
                 if self.cells == Cells::Stored { "false" } else { "all" },
@@ -246,7 +247,7 @@ impl Table {
             .with("sysparm_exclude_reference_link", self.excludes_links)
     }
 
-    /// A call that sees the same rows as all others.
+    /// Adds the table's query category and domain scope, so that all requests see the same rows.
     pub(crate) fn scoped(&self, call: Call) -> Call {
         call.with("sysparm_query_category", &self.category)
             .with("sysparm_query_no_domain", if self.keeps_domain { "" } else { "true" })
@@ -272,14 +273,14 @@ impl Table {
     }
 }
 
-/// Of what decides which rows there are.
+/// Returns a hash of the settings that determine which rows are read.
 fn fingerprint(table: &str, query: &str, keeps_domain: bool) -> String {
     let hash = Sha256::digest(format!("{table}\n{}\n{keeps_domain}", query.trim()));
     format!("sha256:{}", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 
-/// A key under a mistyped alias would be without effect. An alias with a table name is taken as
-/// switched off, as in OSO's connector.
+/// Rejects keys under an unlisted alias, because a mistyped alias would silently have no effect. An
+/// unlisted alias that has a table name counts as disabled, as in OSO's connector.
 fn check_aliases(config: &Config, aliases: &[&str]) -> Result<(), Problem> {
     let is_of = |key: &str, alias: &str| {
         let rest = key.strip_prefix(&format!("{PREFIX}{alias}."));

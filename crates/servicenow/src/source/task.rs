@@ -1,4 +1,5 @@
-//! The task of one table: its reader fetches the next page while this one is made into records.
+//! The task of one table. Its reader fetches the next page while the current page is converted into
+//! records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,13 +29,14 @@ use crate::error::{Error, invalid};
 use crate::instances::Instances;
 use crate::query::is_literal;
 
-/// How long a poll waits for a page.
+/// Maximum time that a poll waits for a page.
 const POLL: Duration = Duration::from_millis(150);
 
-/// How long a start waits for the probe, so that what is plainly wrong is told to whoever made the connector.
+/// Maximum time that a start waits for the probe, so that obvious errors are reported to whoever
+/// creates the connector.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// Records of one poll.
+/// Maximum number of records in one poll.
 const AT_ONCE: usize = 256;
 
 pub(super) struct TableTask {
@@ -50,7 +52,7 @@ struct Run {
     counters: Counters,
     store: Arc<dyn TaskStore>,
     records: Records,
-    /// Dropping it aborts the feeds.
+    /// The task that runs the feeds. Dropping it aborts them.
     feeds: JoinSet<()>,
     /// The progress of the table's changes.
     standing: watch::Receiver<Standing>,
@@ -60,7 +62,8 @@ struct Run {
     events: mpsc::Receiver<Result<Event, Error>>,
     feed: Feed,
     page: VecDeque<Placed>,
-    /// Behind the last record, and behind the last page.
+    /// The offset after the last emitted record. `stored` is the offset after the last completed
+    /// page.
     emitted: Offset,
     stored: Offset,
 }
@@ -95,7 +98,8 @@ fn readers(
 }
 
 impl Run {
-    /// Stores the offset behind a page before the next is begun, so that a crash repeats one at most.
+    /// Stores the offset after the current page before taking the next one, so that a crash repeats
+    /// at most one page.
     async fn turn_page(&mut self, patience: Duration) -> Result<(), ConnectorError> {
         if self.emitted.cursor.is_some() {
             self.emitted.phase = self.standing.borrow().phase;
@@ -155,14 +159,15 @@ impl Run {
                 &mut offset.cursor
             }
         };
-        // A row that comes late does not move the offset back.
+        // A late row does not move the offset back.
         if cursor.as_ref() < Some(&row.cursor) && is_literal(&row.cursor.id) {
             *cursor = Some(row.cursor.clone());
         }
         offset
     }
 
-    /// The rows before one that does not fit are delivered; the next poll fails at it.
+    /// Converts the current page's rows into records. The rows before an invalid one are delivered,
+    /// and the next poll fails at that row.
     fn items(&mut self) -> Result<Vec<SourceItem>, Error> {
         let mut items = Vec::new();
         let repeats_from = resumption(&self.table, self.stored.cursor.as_ref()).next_second();
@@ -263,7 +268,7 @@ impl SourceTask for TableTask {
         run.items().map_err(|error| self.table.failure(&error))
     }
 
-    /// The instance keeps nothing for a reader.
+    /// Does nothing, because the instance keeps no state for a reader.
     async fn committed(&mut self, _: &dyn Position) -> Result<(), ConnectorError> {
         Ok(())
     }

@@ -1,11 +1,12 @@
-//! The types of `snow.source.typed.fields`, and values of them from the instance's texts.
+//! The types of `snow.source.typed.fields`, and the parsing of the instance's strings into those
+//! types.
 
 use base64::prelude::*;
 use highwater_connector::{Decimal, Logical, Schema, Type, Value};
 
 use crate::clock::Second;
 
-/// The schema of the type of this name.
+/// Returns the schema for a type name, or `None` for an unknown name.
 pub(crate) fn schema(name: &str) -> Option<Schema> {
     let schema = match name {
         "string" => Type::String.into(),
@@ -28,7 +29,8 @@ pub(crate) fn schema(name: &str) -> Option<Schema> {
     Some(schema.optional(true))
 }
 
-/// None where the text is no value of that schema. The instance has no null: it writes nothing.
+/// Parses a cell as a value of `schema`, or returns `None` if it is invalid. The instance writes
+/// null as an empty string.
 pub(crate) fn value(schema: &Schema, text: &str) -> Option<Value> {
     let whole = || number(text)?.to_i64();
     let moment = |text: &str| Second::parse(text).map(|second| Value::Moment(second.millis()));
@@ -62,7 +64,8 @@ pub(crate) fn value(schema: &Schema, text: &str) -> Option<Value> {
     }
 }
 
-/// Commas may set off thousands; one that is a decimal point must not be taken for such.
+/// Parses a number whose commas may separate thousands. Rejects a decimal comma, so that it is not
+/// mistaken for a separator.
 fn number(text: &str) -> Option<Decimal> {
     let (whole, behind) = text.split_once('.').unwrap_or((text, ""));
     let is_grouped =

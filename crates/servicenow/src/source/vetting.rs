@@ -1,5 +1,6 @@
-//! Finds out what the instance would not say: that it reads times in another zone, drops a term, or hides a
-//! column. Each is tried on a row that is known, the witness, and so needs no right beyond reading the table.
+//! Detects what the instance does not report: that it reads times in another zone, drops a query
+//! term, or hides a column. Each test uses a known row, the witness, and so needs no permission
+//! beyond reading the table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,13 +18,13 @@ use crate::error::Error;
 use crate::query::{Term, escaped, is_literal};
 use crate::row::Row;
 
-/// Rows among which a witness is looked for.
+/// Number of rows sampled to find a known row (the witness) on which the checks run.
 const SAMPLE: usize = 20;
 
-/// Time for counting hidden rows, so that a large table does not fail the whole health check.
+/// Timeout for counting hidden rows, so that a large table does not fail the whole health check.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Zones lie within so many quarters of an hour of UTC.
+/// Maximum offset of a time zone from UTC, in quarter hours.
 const QUARTERS: i32 = 60;
 
 #[derive(Clone, Copy)]
@@ -33,7 +34,8 @@ pub(super) struct Vetting<'a> {
 }
 
 impl Vetting<'_> {
-    /// Any rows, whatever the query; one, where more are too long.
+    /// Returns some rows of the table, ignoring its query. Falls back to one row if more are too
+    /// large or slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {
         let (mut backoff, mut limit) = (self.client.connection.retries.begin(), SAMPLE);
         loop {
@@ -50,7 +52,8 @@ impl Vetting<'_> {
         }
     }
 
-    /// [`Self::vet`] with a witness among these or, where all of the sample are hidden, among many more.
+    /// Runs [`Self::vet`] with a witness from `sample`, or from a much larger sample if all those
+    /// rows are hidden.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
@@ -64,7 +67,8 @@ impl Vetting<'_> {
         }
     }
 
-    /// Tries time zone and terms. False where the witness changed meanwhile, so that nothing is known.
+    /// Tests the time zone and the query terms. Returns false if the witness changed meanwhile,
+    /// which makes the test inconclusive.
     pub(super) async fn vet(self, witness: &Cursor) -> Result<bool, Error> {
         let objection = self.objection(witness).await?;
         let is_unchanged = self.finds(witness, "").await?;
@@ -90,7 +94,8 @@ impl Vetting<'_> {
                 ))));
             }
         }
-        // With glide.invalid_query.returns_no_rows, a term that is not understood matches nothing instead.
+        // With `glide.invalid_query.returns_no_rows`, an unrecognized term matches nothing instead
+        // of being dropped.
         for column in query.terms.iter().map(|term| &term.column).collect::<BTreeSet<_>>() {
             if !self.finds(witness, &format!("{column}ISEMPTY^OR{column}ISNOTEMPTY")).await? {
                 return Ok(Some(Error::QueryIgnored(format!("column {column} is not recognized"))));
@@ -102,7 +107,7 @@ impl Vetting<'_> {
         Ok(Some(Error::TimeZone { minutes: self.zone(witness).await? }))
     }
 
-    /// By how many minutes a time in a query must be later to mean the witness's.
+    /// Returns the offset from UTC, in minutes, at which the instance interprets times in queries.
     async fn zone(self, witness: &Cursor) -> Result<i32, Error> {
         let (mut low, mut high) = (-QUARTERS, QUARTERS);
         while low < high {
@@ -116,18 +121,18 @@ impl Vetting<'_> {
         Ok(15 * low)
     }
 
-    /// Whether the witness fulfils these terms, and is as it was.
+    /// Returns true if the witness matches these terms and is unchanged.
     async fn finds(self, witness: &Cursor, terms: &str) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let joint = if terms.is_empty() { "" } else { "^" };
-        // Where many rows share its id, it is among the newest.
+        // If many rows share the witness's ID, the witness is among the newest.
         let query =
             format!("{id_column}={}{joint}{terms}^ORDERBYDESC{time_column}", escaped(&witness.id));
         let rows = self.cursors(&query, 10_000).await?;
         Ok(rows.iter().any(|row| page::cursor(row, self.table).is_ok_and(|it| it == *witness)))
     }
 
-    /// Rows with nothing but timestamp and id.
+    /// Fetches rows with only their timestamp and ID.
     async fn cursors(self, query: &str, limit: usize) -> Result<Vec<Row>, Error> {
         let Table { name, time_column, id_column, .. } = self.table;
         let call = self.table.scoped(Call::list(name, query, limit)).with("sysparm_no_count", true);
@@ -152,8 +157,9 @@ impl Vetting<'_> {
         timeout(COUNT_TIMEOUT, check).await.ok().flatten().unwrap_or(0)
     }
 
-    /// Where all columns are wanted, those of the dictionary that none of these rows shows. Most users may not
-    /// read the dictionary, and it knows no views: none are known then.
+    /// Returns the dictionary's columns that no sampled row has, if the table reads all columns.
+    /// Returns none if the dictionary is unreadable, as it is for most users, or for a view, which
+    /// the dictionary does not list.
     pub(super) async fn hidden_columns(self, sample: &[Row]) -> Vec<String> {
         if sample.is_empty() || !self.table.columns.is_empty() {
             return Vec::new();

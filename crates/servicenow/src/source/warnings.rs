@@ -4,7 +4,7 @@ use highwater_connector::{Config, Finding, Severity};
 
 use super::table::{PREFIX, Table};
 
-/// What a reader could not deliver since it started.
+/// The rows and columns that a reader could not deliver since it started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Omissions {
     pub(super) hidden_rows: usize,

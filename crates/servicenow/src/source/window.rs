@@ -1,7 +1,8 @@
-//! Ranges of the order by timestamp and id: as terms of a query, and halved. Pure.
+//! Ranges of rows ordered by timestamp and ID, which can be written as query terms and split in
+//! half. No I/O.
 //!
-//! Ids are ordered by the database's collation, which is not known. All agree on digits and small letters; of
-//! other ids nothing is concluded here.
+//! IDs are ordered by the database's collation, which is unknown. All collations agree on digits
+//! and lowercase letters, so this module draws no conclusions about other IDs.
 
 use std::cmp::Ordering;
 
@@ -9,18 +10,18 @@ use super::table::Table;
 use crate::clock::Second;
 use crate::query::escaped;
 
-/// Ids are halved as numbers of so many digits, 0 to z.
+/// Number of base-36 digits (0 to z) with which an ID is treated as a number when a range is split.
 const DIGITS: usize = 32;
 const RADIX: u32 = 36;
 
-/// Where a row stands.
+/// A row's position in the sort order: its timestamp and ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Cursor {
     pub(crate) second: Second,
     pub(crate) id: String,
 }
 
-/// A place between rows.
+/// A boundary between rows in the sort order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Cut {
     Before(Cursor),
@@ -30,7 +31,8 @@ pub(crate) enum Cut {
 }
 
 impl Cut {
-    /// Up to where all is seen once a row is: others with its id may follow it, unless ids are unique.
+    /// Returns the boundary up to which all rows are read once `row` is read. Unless IDs are
+    /// unique, other rows with the same ID may follow.
     pub(super) fn at(row: &Cursor, table: &Table) -> Self {
         if table.has_unique_ids() { Self::After(row.clone()) } else { Self::Before(row.clone()) }
     }
@@ -42,7 +44,7 @@ impl Cut {
         *second
     }
 
-    /// The first second that may have rows behind it.
+    /// Returns the first second that can have rows after this boundary.
     pub(super) const fn next_second(&self) -> Second {
         if let Self::End(second) = self { second.plus(1) } else { self.second() }
     }
@@ -51,7 +53,7 @@ impl Cut {
         if let Self::Before(at) | Self::After(at) = self { Some(&at.id) } else { None }
     }
 
-    /// Whether a row stands behind it; none where the collation decides.
+    /// Returns whether `row` comes after this boundary, or `None` if that depends on the collation.
     pub(super) fn precedes(&self, row: &Cursor) -> Option<bool> {
         let is_plain =
             |id: &str| id.bytes().all(|it| it.is_ascii_digit() || it.is_ascii_lowercase());
@@ -73,7 +75,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Its terms. The rest of a second and the seconds behind it are one request, and one range of an index.
+    /// Returns the query terms for the window. The rest of one second and the following seconds
+    /// form one request and one index range.
     pub(super) fn terms(&self, time: &str, id: &str) -> String {
         let inside = |side: char, test: &str, Cursor { second, id: value }: &Cursor| {
             format!("{time}{side}={second}^{time}{side}{second}^OR{id}{test}{}", escaped(value))
@@ -90,7 +93,8 @@ impl Window {
         }
     }
 
-    /// A cut inside of it: behind the rows of one id that it begins with, else by time, else by id.
+    /// Returns a boundary inside the window, or `None` if it cannot be split. Splits after the rows
+    /// of the window's first ID if the window begins with them, otherwise by time, otherwise by ID.
     pub(super) fn middle(&self) -> Option<Cut> {
         let (first, last) = (self.from.next_second(), self.to.second());
         match &self.from {
@@ -104,7 +108,7 @@ impl Window {
     }
 }
 
-/// An id halfway between two, and above `low` in any collation.
+/// Returns an ID halfway between two IDs that sorts above `low` in any collation.
 fn between(low: &str, high: Option<&str>) -> Option<String> {
     let (low, high) = (digits(low), high.map_or([RADIX - 1; DIGITS], digits));
     let (mut middle, mut carry) = ([0; DIGITS], 0);
@@ -119,7 +123,8 @@ fn between(low: &str, high: Option<&str>) -> Option<String> {
     (middle > low).then(|| middle.iter().filter_map(|it| char::from_digit(*it, RADIX)).collect())
 }
 
-/// From a character on that is no digit, it is as great as can be.
+/// Converts an ID into base-36 digits. From the first other character onward, all digits are the
+/// maximum.
 fn digits(id: &str) -> [u32; DIGITS] {
     let padded = id.chars().chain(std::iter::repeat('0'));
     let mut known = padded.map_while(|letter| letter.to_digit(RADIX)).fuse();

@@ -1,4 +1,4 @@
-//! Logins; and over real sockets TLS, a proxy, and the bound of an answer.
+//! Tests of authentication, and of TLS, proxies and the response size limit over real sockets.
 
 use std::sync::Arc;
 
@@ -111,7 +111,8 @@ fn over_http(folder: &TempDir) -> World {
     world
 }
 
-/// An instance that wants to see `client.pem`, and that `server.pem` vouches for.
+/// Serves an instance that presents `server.pem` and requires the client certificate `client.pem`.
+/// Returns its port.
 async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     let [server, client] = ["server", "client"].map(|name| {
         let made = Certificate::self_signed(&["127.0.0.1", "acme.test"]);
@@ -141,7 +142,8 @@ async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     port
 }
 
-/// A proxy that leads me:secret, and nobody else, from acme.test to this port.
+/// Starts a proxy that tunnels `acme.test` to port `to`, only for the login `me:secret`. Returns
+/// its port.
 async fn proxy(to: u16) -> u16 {
     let (listener, port) = listen().await;
     tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! Source and sink against a simulated instance, on a clock that skips waiting.
+//! Tests of the source and the sink against a simulated instance, on a paused clock that skips
+//! waits.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! From Confluent's connectors: the translation, and the check after the cut-over.
+//! Migration from Confluent's connectors: the translation, and the check after the cut-over.
 
 use highwater_connector::{Fate, SinkConnector as _, SourceConnector as _, Translation};
 use highwater_servicenow::ServiceNowSink;

@@ -1,4 +1,4 @@
-//! Offsets, their partitions, and who has which table: I7, I8 and I10.
+//! Offsets, source partitions and table assignment: invariants I7, I8 and I10.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Named cases of reading: what was reported of other connectors, and what is large.
+//! Specific reading scenarios: bugs reported against other connectors, and large data.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a row looks like as a record.
+//! The format of the record for a row.
 
 use highwater_connector::text::row_data;
 use highwater_connector::{Value, ValueRecord};

@@ -1,4 +1,4 @@
-//! Where the instance would let a source go wrong in silence, it stops by name.
+//! The source stops with a specific error wherever the instance would let it go wrong silently.
 
 use highwater_connector::SourceConnector as _;
 use highwater_servicenow_sim::{literal, row};
@@ -8,7 +8,7 @@ use crate::source_rig::Source;
 use crate::world::{World, wait};
 
 async fn stops(switches: Value, keys: &str, expected: &str) {
-    // With rows from the start, and with none until later.
+    // Test with rows from the start, and with a table that gets its first row later.
     for is_empty_at_first in [false, true] {
         let world = World::new(1);
         world.fill(if is_empty_at_first { 0 } else { 30 }, 10, "open");

@@ -1,4 +1,4 @@
-//! Named cases of writing.
+//! Specific writing scenarios.
 
 use highwater_servicenow_sim::{Fault, Scheduled, row};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! I12 to I17 of the sink, and the naive rules that break them. I18 stands in `sink_mapping.rs`.
+//! Sink invariants I12 to I17, and the naive rules that violate them. I18 is in `sink_mapping.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -23,11 +23,12 @@ struct Schedule {
     batch: usize,
     by_key: bool,
     fault_rate: f64,
-    /// How late a request may be done: within the instance's quota.
+    /// Maximum delay before the instance applies a request, within its transaction quota.
     delay_ms: u64,
-    /// The row that each record is about.
+    /// The target row of each record.
     rows: Vec<usize>,
-    /// After so many requests a commit, and after so many more a crash and a start with so many tasks.
+    /// Each crash: the requests before a commit, the further requests before the crash, and the
+    /// number of tasks after the restart.
     crashes: Vec<(u8, u8, i32)>,
 }
 
@@ -58,7 +59,7 @@ impl Schedule {
         (world.clone(), Sink::new(&world, &keys))
     }
 
-    /// Each record sets `state` of its row to its own number.
+    /// Produces updates that each set their row's `state` to the record's number.
     fn updates(&self, keys: &str) -> (World, Sink) {
         let (world, mut sink) = self.sink(keys);
         (0..ROWS).for_each(|number| world.instance().write("incident", &id(number), row([]), 0));
@@ -80,7 +81,7 @@ impl Schedule {
         (world, sink)
     }
 
-    /// `look` is called after each commit that a crash follows, and at the end.
+    /// Runs the schedule. `look` is called after the commit before each crash, and at the end.
     async fn play(
         &self,
         world: &World,
@@ -99,13 +100,13 @@ impl Schedule {
         }
         sink.desk.is_log_away.store(false, Ordering::Relaxed);
         sink.finish().await?;
-        // What is still at work in the instance comes to its end.
+        // Let the requests that are still running on the instance finish.
         wait(70_000).await;
         look(sink)
     }
 }
 
-/// The numbers of the records, in the order in which they took effect.
+/// Returns the record numbers in the order in which they took effect.
 fn effects(world: &World) -> Vec<usize> {
     world
         .instance()
@@ -204,7 +205,7 @@ fn i14_a_committed_record_is_applied_reported_or_a_dead_letter() {
     });
 }
 
-/// How many rows there are, no two of which have the same in this column.
+/// Runs the creates, asserts that no two rows share a value in `column`, and returns the row count.
 async fn made_once(
     schedule: &Schedule,
     keys: &str,

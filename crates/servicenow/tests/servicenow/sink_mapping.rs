@@ -1,4 +1,4 @@
-//! Which request a record becomes, and I18.
+//! The mapping from records to requests, and invariant I18.
 
 use highwater_servicenow_sim::row;
 use proptest::prelude::*;
@@ -8,7 +8,8 @@ use serde_json::{Map, Value, json};
 use crate::sink_rig::{Sink, id};
 use crate::world::{World, holds};
 
-/// `METHOD table/id body` with A for the id of the one row, or why it was rejected.
+/// Writes a record, and returns its request as `METHOD table/id body` or the reason for its
+/// rejection. `A` replaces the test row's ID.
 async fn request(keys: &str, record: &Value) -> String {
     let world = World::new(1);
     for id in [&*id(1), "global"] {

@@ -1,4 +1,4 @@
-//! A worker in miniature around a sink: topic, committed offsets, dead letters and reports.
+//! A minimal worker around a sink: a topic, committed offsets, dead letters and reports.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ pub(crate) const REPORTED: &str = "behavior.on.api.errors=log; reporter.error.to
 #[derive(Default)]
 pub(crate) struct Desk {
     pub(crate) receipts: Mutex<Vec<Receipt>>,
-    /// None without such a topic.
+    /// The dead letters. `None` without a dead-letter topic.
     pub(crate) dead_letters: Mutex<Option<Vec<LogRecord>>>,
     pub(crate) is_log_away: AtomicBool,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Sink {
     pub(crate) desk: Arc<Desk>,
     pub(crate) topic: Vec<SinkRecord>,
     pub(crate) committed: SinkOffsets,
-    /// Each with where it reads its partitions.
+    /// The running tasks, each with its read positions.
     pub(crate) tasks: Vec<(Box<dyn SinkTask>, SinkOffsets)>,
 }
 
@@ -88,7 +88,7 @@ impl Sink {
         }
     }
 
-    /// Appends a record, as `{key, value, headers}`, that is older than any task.
+    /// Appends a record given as `{key, value, headers}`. Its timestamp is older than any task.
     pub(crate) fn produce(&mut self, partition: usize, record: &Json) -> &mut LogRecord {
         let from = TopicPartition::new("tickets", partition as i32);
         self.committed.entry(from.clone()).or_default();
@@ -104,7 +104,7 @@ impl Sink {
         &mut self.topic.last_mut().unwrap().original
     }
 
-    /// Kills the tasks that run, and starts so many at the committed offsets.
+    /// Kills the running tasks, and starts `tasks` new ones at the committed offsets.
     pub(crate) async fn start(&mut self, tasks: i32) -> Result<(), ConnectorError> {
         self.tasks.clear();
         let connector = ServiceNowSink::new(self.world.instances.clone());
@@ -140,7 +140,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Takes all partitions from their tasks, in order.
+    /// Revokes all partitions cleanly: drains, commits and closes them.
     pub(crate) async fn revoke(&mut self) -> Result<(), ConnectorError> {
         for (task, accepted) in &mut self.tasks {
             let own = Vec::from_iter(accepted.keys().cloned());
@@ -151,7 +151,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Until all is committed, or it fails.
+    /// Runs the sink until all records are committed or a task fails.
     pub(crate) async fn finish(&mut self) -> Result<(), ConnectorError> {
         if self.tasks.is_empty() {
             self.start(1).await?;
@@ -173,7 +173,7 @@ impl Sink {
         panic!("it never ends: {}", self.tasks[0].0.activity());
     }
 
-    /// Records that committed offsets cover.
+    /// Returns the number of records that the committed offsets cover.
     pub(crate) fn passed(&self) -> i64 {
         self.committed.values().sum()
     }

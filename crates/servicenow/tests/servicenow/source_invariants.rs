@@ -1,4 +1,5 @@
-//! I1 to I6, I9 and I11 of the source, and the naive rules that break them. I7, I8 and I10 stand in `offsets.rs`.
+//! Source invariants I1 to I6, I9 and I11, and the naive rules that violate them. I7, I8 and I10
+//! are in `offsets.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,7 +25,7 @@ fn records(source: &Source, table: &str) -> Vec<ValueRecord> {
     source.runs(table).into_iter().flat_map(|run| run.records).collect()
 }
 
-/// The last record of each row is that row, cell by cell.
+/// Returns true if the row's last record equals the row, cell by cell.
 fn is_delivered(row: &Row, records: &[ValueRecord]) -> bool {
     let id = if row.contains_key("sys_id") { "sys_id" } else { "sla_sys_id" };
     let last = records.iter().rfind(|record| cell(record, id) == &*row[id]);
@@ -47,7 +48,8 @@ fn i1_every_visible_row_arrives_in_its_last_state() {
     holds(1, schedules(), async |it| is_complete(&it, World::new(it.seed)).await);
 }
 
-/// Makes the count that of the rows: the source then takes a short page for the end.
+/// Replaces the total count with the number of returned rows, so that the source mistakes a short
+/// page for the end.
 fn naive() -> Meddler {
     Box::new(|_, response| {
         let Ok(body) = serde_json::from_slice::<Value>(response.body()) else { return };
@@ -113,7 +115,7 @@ fn i3_a_restart_repeats_the_overlap_and_one_page_and_nothing_else_repeats() {
     });
 }
 
-/// Schedules with a crash after every few steps.
+/// Returns schedules with a crash after every few steps.
 fn crashing() -> impl Strategy<Value = Schedule> {
     (schedules(), 2..6_usize, 0..9_usize).prop_map(|(mut schedule, every, kept)| {
         let crash = |at: usize| Step::Crash {
@@ -144,7 +146,7 @@ fn version(record: &ValueRecord) -> String {
     format!("{:?}", record.value.value)
 }
 
-/// Each run repeats only the overlap and the page after its stored offset.
+/// Checks that each run repeats only the overlap and the page after its stored offset.
 fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> Verdict {
     let mut seen = BTreeSet::new();
     for run in runs {
@@ -196,7 +198,8 @@ fn twin_a_filter_that_forgets_the_overlap_passes_repeats() {
     });
 }
 
-/// The same pages go through a set that forgets by number, with the same bound of two.
+/// Negative control: passes the same pages through a set that evicts by count, with the same limit
+/// of two.
 #[test]
 fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
     breaks("repeated without a restart", schedules(), async |mut schedule| {
@@ -322,7 +325,7 @@ fn i11_what_is_held_is_two_pages_and_one_second_whatever_the_table() {
             task.start(start_at(None), Arc::new(Log::default())).await?;
             for polls in 1..2 * rows {
                 taken += task.poll().await?.len() as i64;
-                // A log that is slow.
+                // Simulate a slow log.
                 wait(5_000).await;
                 if taken > 0 {
                     prop_assert!(metric(&metrics, "pages_total") <= polls + 1);

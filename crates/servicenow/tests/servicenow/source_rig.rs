@@ -1,4 +1,4 @@
-//! A worker and a log in miniature, which can crash between any two records.
+//! A minimal worker and log that can crash between any two records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::world::{Properties, World, properties, wait};
 
 pub(crate) const INCIDENTS: &str = "snow.tables=t; t.name=incident; t.topic=incident";
 
-/// In the line of each request for a page.
+/// Text that appears in the request line of every page request.
 pub(crate) const PAGE: &str = "^ORDERBYsys_updated_on";
 
-/// From a start of a table's reader to its end.
+/// One run of a table's reader, from its start to its end.
 #[derive(Clone, Default)]
 pub(crate) struct Run {
     pub(crate) from: Option<SourceOffset>,
     pub(crate) records: Vec<ValueRecord>,
-    /// Each with the number of records before it.
+    /// The stored offsets, each with the number of records before it.
     pub(crate) stored: Vec<(usize, SourceOffset)>,
     pub(crate) error: Option<ConnectorError>,
     pub(crate) activity: String,
@@ -71,7 +71,7 @@ impl TaskStore for Log {
 pub(crate) struct Source {
     pub(crate) connector: Arc<ServiceNowSource>,
     pub(crate) properties: Properties,
-    /// By the text of their partitions.
+    /// The logs, by serialized source partition.
     logs: BTreeMap<String, Arc<Log>>,
     readers: JoinSet<()>,
 }
@@ -83,7 +83,7 @@ impl Source {
         Self { connector, properties, logs: BTreeMap::new(), readers: JoinSet::new() }
     }
 
-    /// One that has run for ten seconds.
+    /// Starts a source and lets it run for ten seconds.
     pub(crate) async fn run(world: &World, text: &str) -> Self {
         let mut source = Self::new(world, text);
         source.start(1);
@@ -119,7 +119,8 @@ impl Source {
         }
     }
 
-    /// Of the records behind the stored offset, `kept` reach the log, and the offset of the `stored`-th does.
+    /// Crashes the readers. Of the records after the stored offset, `kept` reach the log, and the
+    /// offset of the one at index `stored` is stored.
     pub(crate) async fn crash(&mut self, kept: usize, stored: usize) {
         self.readers.shutdown().await;
         for log in self.logs.values() {
@@ -208,7 +209,7 @@ async fn read(
     }
 }
 
-/// A part of a map or struct, by a path with slashes.
+/// Returns a nested value of a map or struct, by a slash-separated path.
 pub(crate) fn part<'a>(value: &'a Value, path: &str) -> &'a Value {
     path.split('/').fold(value, |value, name| match value {
         Value::Map(map) => map.get(&Value::text(name)).unwrap_or(&Value::Null),
@@ -221,7 +222,7 @@ pub(crate) fn cell<'a>(record: &'a ValueRecord, path: &str) -> &'a str {
     if let Value::String(text) = part(&record.value.value, path) { text } else { "" }
 }
 
-/// Second and id.
+/// A row's timestamp in seconds, and its ID.
 pub(crate) type Cursor = (i64, String);
 
 pub(crate) fn cursor(record: &ValueRecord) -> Cursor {

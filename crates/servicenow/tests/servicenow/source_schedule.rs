@@ -1,5 +1,5 @@
-//! What can happen to a source: a table, a filtered table, a view and a log are written while they are read,
-//! with hidden rows, late commits, every fault, and crashes after any request.
+//! Random schedules for a source. A table, a filtered table, a view and a log table are written
+//! while they are read, with hidden rows, late commits, every fault, and crashes after any request.
 
 use highwater_servicenow_sim::{Row, Switches, row};
 use proptest::collection::vec;
@@ -11,7 +11,7 @@ use crate::world::{OAUTH, World, wait};
 pub(crate) const TABLES: [&str; 4] = ["incident", "problem", "incident_sla", "syslog"];
 pub(crate) const LATENCY_MS: i64 = 20;
 
-/// Rows of the view that share an id, at most.
+/// Maximum number of view rows that share an ID.
 pub(crate) const JOINED: usize = 3;
 
 const ALIASES: &str = "snow.tables=t,p,v,l; \
@@ -22,7 +22,8 @@ const ALIASES: &str = "snow.tables=t,p,v,l; \
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// So many rows of each table from this one on, seen after this share of what the settings allow.
+    /// Writes `rows` rows of each table, starting at `first`. They become visible after the
+    /// fraction `late` of the delay that the settings tolerate.
     Write {
         first: u8,
         rows: u8,
@@ -44,10 +45,10 @@ pub(crate) struct Schedule {
     pub(crate) overlap: i64,
     pub(crate) lag: i64,
     pub(crate) permits: usize,
-    /// A bit for each row.
+    /// Bitmask of the hidden rows.
     pub(crate) hidden: u64,
     pub(crate) fault_rate: f64,
-    /// Whether commits are late, clocks differ and ids are other than hexadecimal.
+    /// Whether commits are late, node clocks differ and IDs are not plain hexadecimal.
     pub(crate) is_disorderly: bool,
     pub(crate) steps: Vec<Step>,
 }
@@ -125,7 +126,8 @@ impl Schedule {
             ("state", &state),
             ("description", &fresh),
         ]);
-        // Hidden rows of one id that fill a page take hundreds of requests: that is a named case.
+        // A page full of hidden rows with one ID takes hundreds of requests, so a separate test
+        // covers that case.
         let most = if category == "secret" { 1 } else { JOINED };
         for stage in ["0", "1", "2"].into_iter().take(usize::from(number) % (most + 1)) {
             instance.write(
@@ -142,7 +144,7 @@ impl Schedule {
         }
     }
 
-    /// Plays it with these further keys, and lets the source come to rest without faults.
+    /// Runs the schedule with these additional keys, then lets the source catch up without faults.
     pub(crate) async fn play(&self, world: &World, keys: &str) -> Source {
         let Self { page, overlap, lag, permits, .. } = self;
         let login = if self.seed.is_multiple_of(2) { OAUTH } else { "" };
@@ -174,7 +176,7 @@ impl Schedule {
     }
 }
 
-/// Until each table says that it has read what can have been written.
+/// Waits until every table reports that it has read past the last possible write.
 async fn rest(world: &World, source: &Source) {
     let end = highwater_servicenow_sim::literal(world.instance().now_ms() / 1000 + 6);
     let has_passed = |table: &&str| {
@@ -192,7 +194,8 @@ async fn rest(world: &World, source: &Source) {
     panic!("the source never catches up");
 }
 
-/// Whether a row is neither hidden nor filtered out, judged without the simulator's queries.
+/// Returns true if a row is neither hidden nor filtered out, decided independently of the
+/// simulator's queries.
 pub(crate) fn is_owed(table: &str, row: &Row) -> bool {
     let is =
         |column: &str, values: &[&str]| row.get(column).is_some_and(|it| values.contains(&&**it));

@@ -1,4 +1,4 @@
-//! A simulated instance, the way to it, and what all tests need.
+//! A simulated instance, the transport to it, and helpers for all tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,14 @@ use tokio::sync::Notify;
 
 pub(crate) type Properties = BTreeMap<String, String>;
 
-/// What the instance's answers go through.
+/// A hook that can modify the instance's responses.
 pub(crate) type Meddler = Box<dyn Fn(&str, &mut Response<Bytes>) + Send + Sync>;
 
 pub(crate) const OAUTH: &str =
     "snow.auth.type=oauth2; snow.oauth.client.id=client-id; snow.oauth.client.secret=client-sesame";
 
-/// Of `key=value; key=value`, over a login that works; `t.` stands for the keys of alias t.
+/// Parses `key=value; key=value` on top of a valid login. The prefix `t.` abbreviates the keys of
+/// alias `t`.
 pub(crate) fn properties(text: &str) -> Properties {
     let login =
         "snow.url=https://Acme.test; snow.auth.username=connect; snow.auth.password=open-sesame";
@@ -79,19 +80,19 @@ impl World {
         self.instance().switches.hidden_rows.insert("incident".into(), "category=secret".into());
     }
 
-    /// Incidents of the past. Those of category `secret` are hidden.
+    /// Inserts incidents with past timestamps. Those of category `secret` are hidden.
     pub(crate) fn fill(&self, rows: i64, per_second: i64, category: &str) {
         let cells = [("category".into(), category.into())].into();
         self.hide_secrets();
         self.instance().fill(&Fill { table: "incident".into(), rows, per_second, cells });
     }
 
-    /// The requests that have this text in their line.
+    /// Returns the requests whose request line contains this text.
     pub(crate) fn requests(&self, text: &str) -> Vec<Entry> {
         self.instance().journal.iter().filter(|it| it.line.contains(text)).cloned().collect()
     }
 
-    /// Returns as the last of so many more requests sets out, or when none comes any more.
+    /// Waits until `count` more requests have been sent, or until requests stop.
     pub(crate) async fn after_requests(&self, count: u8) {
         for _ in 0..count {
             if tokio::time::timeout(Duration::from_secs(70), self.asked.notified()).await.is_err() {
@@ -120,7 +121,7 @@ pub(crate) fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
         .block_on(work)
 }
 
-/// `HW_CASES` schedules for each property, drawn from `HW_SEED`.
+/// Returns a proptest configuration with `HW_CASES` cases per property, seeded from `HW_SEED`.
 pub(crate) fn cases(salt: u64) -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(highwater_testkit::seed().wrapping_sub(1) << 8 | salt),
@@ -131,7 +132,7 @@ pub(crate) fn cases(salt: u64) -> ProptestConfig {
 
 pub(crate) type Verdict = Result<(), TestCaseError>;
 
-/// Holds an invariant against schedules of its own.
+/// Checks an invariant against random schedules, with a seed specific to the invariant.
 pub(crate) fn holds<S: Strategy>(
     invariant: u64,
     schedules: S,
@@ -141,7 +142,7 @@ pub(crate) fn holds<S: Strategy>(
     run.unwrap_or_else(|failure| panic!("I{invariant}: {failure:?}"));
 }
 
-/// Sees that a naive rule breaks it, and for this reason.
+/// Asserts that a naive rule violates an invariant, with `reason` in the failure.
 pub(crate) fn breaks<S: Strategy>(
     reason: &str,
     schedules: S,

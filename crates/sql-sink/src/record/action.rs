@@ -35,7 +35,7 @@ pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, plac
     }
 }
 
-/// Returns `None` for an event that has no effect.
+/// Converts an event to an action on the target table. Returns `None` if the event has no effect.
 pub(super) fn action(
     settings: &Settings,
     mut event: Event,

@@ -14,7 +14,8 @@ use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, SqlType};
 
-/// The most shapes that are kept for one topic. Records without a schema can have any number.
+/// The maximum number of shapes that are cached for one topic. Records without a schema can have
+/// any number of shapes.
 const MAX_SHAPES: usize = 2_000;
 
 /// The schemas of Debezium's records that are not about rows.
@@ -74,7 +75,7 @@ fn source_names(source: &Value) -> SourceNames {
     SourceNames { connector, name, db, schema, table, pdb }
 }
 
-/// The facts from which a shape was built.
+/// A cached table shape, with the source names and columns from which it was built.
 struct Known {
     source: SourceNames,
     columns: Vec<(String, Option<Schema>, SqlType)>,
@@ -86,13 +87,15 @@ struct Known {
 #[derive(Default)]
 pub(super) struct ConnectReader {
     shapes: HashMap<Arc<str>, Vec<Known>>,
-    /// The source table of each topic's last record. A tombstone names none.
+    /// The source table of each topic's last record. It is kept because a tombstone does not name
+    /// its table.
     sources: HashMap<Arc<str>, SourceNames>,
 }
 
 impl ConnectReader {
-    /// Returns `None` for a record that is not about a table. `has_states` is true if placeholders
-    /// are announced in a header, so that any other text is a real value.
+    /// Decodes a Connect record into an event. Returns `None` for a record that is not about a
+    /// table. `has_states` is true if placeholders are announced in a header, so that any other
+    /// text is a real value.
     pub(super) fn read(
         &mut self,
         settings: &Settings,

@@ -9,7 +9,7 @@ use crate::types::{ColumnType, Engine, SqlType as T, declare};
 
 const NANOS_PER_DAY: i128 = 86_400_000_000_000;
 
-/// A scale beyond PostgreSQL's limits would only produce a huge text.
+/// Maximum decimal scale. A scale beyond PostgreSQL's limits would only produce a huge string.
 const MAX_SCALE: i32 = 131_072;
 
 /// Returns a logical type's name without its package, such as `time.MicroTime` or `Decimal`.
@@ -23,7 +23,7 @@ fn parameter(schema: &Schema, name: &str) -> Option<u32> {
     schema.parameters()?.get(name)?.parse().ok()
 }
 
-/// Returns the column type of a field. Without a schema it follows from the value.
+/// Returns the column type of a field. Without a schema, the type is inferred from the value.
 pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType {
     let Some(schema) = schema else {
         return ColumnType::from(match value {
@@ -69,7 +69,8 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
     })
 }
 
-/// Debezium gives bit strings of varying length the greatest length.
+/// Returns a bit string's fixed length, or `None` if it varies. Debezium reports the maximum length
+/// for varying bit strings.
 fn bit_length(schema: &Schema) -> Option<u32> {
     parameter(schema, "length").filter(|length| (1..=65_535).contains(length))
 }
@@ -221,7 +222,8 @@ fn variable_decimal(parts: &Struct) -> Option<String> {
     }
 }
 
-/// Debezium writes bits with the lowest byte first, and may leave out leading zeros.
+/// Formats Debezium's bytes as a bit string. Debezium writes the lowest byte first, and may omit
+/// leading zeros.
 fn bits(bytes: &[u8], length: Option<u32>) -> String {
     let all: String = bytes.iter().rev().map(|byte| format!("{byte:08b}")).collect();
     format!("{:0>1$}", all.trim_start_matches('0'), length.unwrap_or(1) as usize)

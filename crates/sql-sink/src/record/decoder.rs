@@ -115,7 +115,8 @@ impl Decoder {
     }
 }
 
-/// Returns Highwater's own envelope again after converters and transforms have read it.
+/// Serializes a record's value back to Highwater's own envelope after converters and transforms
+/// have read it. Returns `None` if the value is in another format.
 fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
     let value = &record.value.value;
     let has_rows = matches!(envelope_op(value)?, "c" | "r" | "u" | "d");
@@ -125,7 +126,8 @@ fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
     json(record.value.schema.as_ref(), value)
 }
 
-/// Returns a text that only the delete and the create of one key change share.
+/// Returns an identifier that only the delete and the create of one key change share. Returns
+/// `None` if the record is not part of a key change.
 pub(crate) fn key_change(record: &SinkRecord, hw: Option<&Hw>) -> Option<String> {
     header(&record.original, NEW_KEY_HEADER)
         .or_else(|| header(&record.original, OLD_KEY_HEADER))?;

@@ -48,7 +48,7 @@ pub(crate) type Row = Vec<Cell>;
 pub(crate) enum Action {
     Insert(Row),
     Upsert(Row),
-    /// Changes the row that `before` identifies, or without it the row with the same key.
+    /// Updates the row that `before` identifies or, without `before`, the row with the same key.
     Update {
         before: Option<Row>,
         after: Row,
@@ -92,6 +92,6 @@ struct Event {
     after: Option<Row>,
     /// Whether the topic is a trail, which has whole transactions in order.
     is_trail: bool,
-    /// See [`Change::is_partial`].
+    /// Whether the source announced that the new row lacks a value; see [`Change::is_partial`].
     is_partial: bool,
 }

@@ -9,7 +9,8 @@ use crate::types::Engine;
 const PLACEHOLDERS: [&str; 5] =
     ["topic", "source.db", "source.schema", "source.table", "source.name"];
 
-/// A table in the target. Without a schema it is in the connection's default one.
+/// The name of a table in the target. A name without a schema refers to the connection's default
+/// schema.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct TableName {
     pub(crate) schema: Option<String>,

@@ -8,18 +8,19 @@ use crate::types::{Engine, Origin};
 pub(crate) struct Provenance {
     pub(crate) engine: Engine,
     pub(crate) database: String,
-    /// In MySQL, the schema is the database.
+    /// The source table. In MySQL, its schema is the database.
     pub(crate) table: TableName,
     /// PostgreSQL's LSN, or the position in MySQL's `file`.
     pub(crate) position: u64,
     pub(crate) file: String,
-    /// MySQL's snapshot rows have 0.
+    /// MySQL's server ID. It is 0 for snapshot rows.
     pub(crate) server_id: u64,
     pub(crate) gtid: String,
 }
 
 impl Provenance {
-    /// Reads the members that `field` returns as text.
+    /// Parses an envelope's `source`, whose members `field` looks up by name. Returns `None` unless
+    /// the source is PostgreSQL or MySQL.
     pub(super) fn read(field: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let (engine, schema, position) = match Origin::of_connector(&field("connector")?)? {
             Origin::Postgres => (Engine::Postgres, "schema", "lsn"),

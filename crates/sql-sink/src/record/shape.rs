@@ -40,7 +40,7 @@ pub(crate) struct ShapeColumn {
 /// One version of a table, as the target should have it.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// Distinguishes this shape from all others in the process.
+    /// An ID that distinguishes this shape from all others in the process.
     pub(crate) id: u64,
     pub(crate) table: TableName,
     /// The source and its table, if records name them.
@@ -54,9 +54,9 @@ pub(crate) struct Shape {
     /// Whether the columns are the table's real ones, so that the table may be created from them.
     pub(crate) is_complete: bool,
     pub(super) source_names: SourceNames,
-    /// The record's key, which differs from `key` in a history table.
+    /// The indexes of the record's key columns, which differ from `key` in a history table.
     pub(super) record_key: Vec<usize>,
-    /// The record's name of each of its columns.
+    /// The record's field name for each column.
     pub(super) fields: Vec<String>,
     /// The column of each field; `None` for a field that is left out.
     by_field: HashMap<String, Option<usize>>,

@@ -30,7 +30,8 @@ pub(super) fn has_source_text(value: &[u8]) -> bool {
     value.starts_with(br#"{"before":"#) && memmem::find(tail, br#""ts_ns":"#).is_none()
 }
 
-/// Returns true for an envelope without rows. Those are JSON whatever the source's converter is.
+/// Returns true for an envelope without row images. Such an envelope is JSON regardless of the
+/// source's converter.
 pub(super) fn is_table_event(value: &[u8]) -> bool {
     value.starts_with(b"{")
         && memmem::find(value, br#"{"before":null,"after":null,"source":"#).is_some()
@@ -42,7 +43,8 @@ pub(super) fn payload(value: &[u8]) -> &[u8] {
     wrapped.map_or(value, |payload| payload.get().as_bytes())
 }
 
-/// A table version in one topic, whether its records are keyed by ROWID, and whether they have rows.
+/// The cache key of a table shape: topic, table, version, whether records are keyed by ROWID, and
+/// whether they contain rows.
 type ShapeKey = (Arc<str>, String, Option<u32>, bool, bool);
 
 /// Caches the descriptions of schema topics, and the shapes that follow from them.

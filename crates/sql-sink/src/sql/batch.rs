@@ -10,14 +10,15 @@ use std::hash::{BuildHasher as _, RandomState};
 use super::Binding;
 use crate::record::{Action, Cell, Row, TableName};
 
-/// The number of a table's steps that are tried before a change starts a new one.
+/// Number of a table's existing steps that a change tries to join before it starts a new step.
 const CANDIDATES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verb {
     Insert,
     Upsert,
-    /// `moves` is true if the key changes.
+    /// Updates a row by its key. `moves` is true if the key changes, and `inserts` is true if a
+    /// missing row is inserted.
     Update {
         moves: bool,
         inserts: bool,
@@ -35,7 +36,7 @@ pub(crate) struct Step<'a> {
     pub(crate) verb: Verb,
     /// The columns that the new rows have.
     pub(crate) columns: Vec<usize>,
-    /// Each old row and new row. They are the same if the change has only one.
+    /// The old and the new row of each change. Both are the same row if the change has only one.
     pub(crate) rows: Vec<(&'a Row, &'a Row)>,
 }
 
@@ -65,7 +66,8 @@ impl Step<'_> {
         lacking.map(|at| self.binding.quoted(at)).filter(|name| !name.is_empty()).collect()
     }
 
-    /// Returns the columns that an update sets. An identity column rejects even its own value.
+    /// Returns the columns that an update sets. Key columns are left out unless the key changes,
+    /// because an identity column rejects even its own value.
     pub(super) fn assigned(&self) -> Vec<usize> {
         let moves = matches!(self.verb, Verb::Update { moves: true, .. });
         let is_assigned = |at: &usize| moves || !self.binding.shape.key.contains(at);
@@ -104,11 +106,12 @@ struct TableOrder {
     shape: Option<u64>,
     /// The steps of the current shape, ascending.
     steps: Vec<usize>,
-    /// The last step of each key, by hash. A collision only adds an order that was not needed.
+    /// The last step that wrote each key, by the key's hash. A collision only adds an unnecessary
+    /// ordering constraint.
     keys: HashMap<u64, usize>,
 }
 
-/// Plans the changes of rows. It ignores the actions that concern a whole table.
+/// Groups row changes into steps. Actions that concern a whole table are ignored.
 pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
     let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::new());
     let (mut tables, mut last_linked) = (HashMap::<&TableName, TableOrder>::new(), 0);

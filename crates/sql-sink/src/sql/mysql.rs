@@ -4,10 +4,11 @@ use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, lit
 use crate::record::Row;
 use crate::types::{SqlType, is_number};
 
-/// A statement takes no further rows beyond this size, which is far below `max_allowed_packet`.
+/// Size in bytes at which a statement takes no more rows. It is far below `max_allowed_packet`.
 const STATEMENT_BYTES: usize = 256 << 10;
 
-/// Numbers have no quotes, because MySQL compares a number with a string as floating point.
+/// Returns a cell as an SQL literal. Numbers are not quoted, because MySQL compares a number with a
+/// string as floating point.
 fn value(step: &Step<'_>, row: &Row, at: usize) -> String {
     let Some((text, column)) = row[at].text().zip(step.binding.column(at)) else {
         return "NULL".to_owned();
@@ -96,8 +97,9 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     statements
 }
 
-/// The clause applies to a conflict in any unique index, and under a collation that ignores case.
-/// If the row has another key, a subquery of two rows makes the statement fail instead.
+/// Returns MySQL's `ON DUPLICATE KEY` clause. MySQL applies it to a conflict in any unique index,
+/// even under a case-insensitive collation. If the conflicting row has another key, a subquery of
+/// two rows makes the statement fail instead.
 fn on_duplicate(step: &Step<'_>) -> String {
     let (key, quoted) = (&step.binding.shape.key, |at: usize| step.binding.quoted(at));
     let is_same = join(key, " AND ", |at| {

@@ -4,7 +4,8 @@
 use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
 use crate::record::Row;
 
-/// The parameters of a statement, which calls them `s`: `n3` is column 3 of the new row, `o3` of the old.
+/// The parameters of a statement, under the alias `s`. `n3` is column 3 of the new row, and `o3` of
+/// the old row.
 struct Source<'s, 'a> {
     step: &'s Step<'a>,
     old: &'s [usize],
@@ -126,7 +127,8 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
     statements
 }
 
-/// Values are compared as text, because types such as `json` and `point` have no equality.
+/// Returns the statement that updates or deletes one row of a table without a key. Values are
+/// compared as text, because types such as `json` and `point` have no equality operator.
 fn change_one<'a>(step: &Step<'a>) -> Statement<'a> {
     let (table, matched) = (&step.binding.rows, step.matched());
     let is_update = step.verb == Verb::UpdateOne;

@@ -13,7 +13,7 @@ use crate::types::Engine;
 /// The table of hashes.
 pub(crate) const SNAPSHOT_KEYS: &str = "highwater_snapshot_keys";
 
-/// The SQL for the hashes of one table, which statements call `t`.
+/// The SQL for one table's hashes. Statements refer to the table by the alias `t`.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotKeys {
     connector_id: i64,
@@ -29,7 +29,7 @@ fn id(name: &str) -> i64 {
 }
 
 impl SnapshotKeys {
-    /// Returns `None` for a table without a key.
+    /// Builds the SQL that hashes a table's keys. Returns `None` for a table without a key.
     pub(crate) fn of(engine: Engine, connector: &str, binding: &Binding) -> Option<Self> {
         let key = Some(binding.identity(engine)).filter(|key| !key.is_empty())?;
         let hash = match engine {
@@ -87,9 +87,11 @@ impl SnapshotKeys {
 }
 
 impl Engine {
-    /// Returns the statements that remove all rows of tables. In PostgreSQL they may refer to each other.
+    /// Returns the statements that remove all rows of the tables. In PostgreSQL the tables may
+    /// refer to each other.
     ///
-    /// TRUNCATE would commit in MySQL, and in PostgreSQL show an empty table to older transactions.
+    /// `TRUNCATE` is not used, because it would commit in MySQL, and in PostgreSQL show an empty
+    /// table to older transactions.
     pub(crate) fn clear(self, tables: &[&str], is_soft: bool) -> Vec<String> {
         let each = |table: &&str| match is_soft {
             true => format!("UPDATE {table} SET {DELETED} = true WHERE {DELETED} IS NOT TRUE"),

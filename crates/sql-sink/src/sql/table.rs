@@ -22,12 +22,13 @@ pub(crate) struct Column {
     pub(crate) kind: SqlType,
     /// The type with its sizes. For a domain, its base type.
     pub(crate) declared: String,
-    /// PostgreSQL: the type without its sizes, because a cast to `varchar(5)` truncates. MySQL: the
-    /// rest of the definition, which `MODIFY COLUMN` must repeat.
+    /// Engine-specific details of the definition. In PostgreSQL: the type without its sizes,
+    /// because a cast to `varchar(5)` truncates. In MySQL: the rest of the definition, which
+    /// `MODIFY COLUMN` must repeat.
     pub(crate) detail: String,
     pub(crate) is_nullable: bool,
     pub(crate) is_generated: bool,
-    /// Whether it is GENERATED ALWAYS AS IDENTITY, which no update may set.
+    /// Whether the column is GENERATED ALWAYS AS IDENTITY, which no update may set.
     pub(crate) is_identity: bool,
     pub(crate) can_widen: bool,
 }
@@ -41,16 +42,16 @@ pub(crate) struct Table {
     pub(crate) keys: Vec<Vec<String>>,
     /// The number of unique indexes and exclusion constraints of any kind.
     pub(crate) unique_count: usize,
-    /// Whether foreign keys or triggers relate it to other tables.
+    /// Whether foreign keys or triggers link the table to other tables.
     pub(crate) is_linked: bool,
     /// The clause of ALTER TABLE that drops the primary key, and the key's columns.
     pub(crate) primary_key: Option<(String, Vec<String>)>,
-    /// Whether other tables inherit from it. Their rows are not its own.
+    /// Whether other tables inherit from this table. Their rows do not belong to it.
     pub(crate) is_inherited: bool,
 }
 
 impl Table {
-    /// MySQL's column names ignore case.
+    /// Finds a column by name. For MySQL, case is ignored if there is no exact match.
     fn column(&self, engine: Engine, name: &str) -> Option<&Column> {
         let folded =
             || self.columns.iter().find(|it| it.name.to_lowercase() == name.to_lowercase());
@@ -66,9 +67,11 @@ pub(crate) struct Binding {
     pub(crate) table: Arc<Table>,
     /// The table's name, quoted.
     pub(crate) name: String,
-    /// The table as UPDATE, DELETE and SELECT name it.
+    /// The table reference for `UPDATE`, `DELETE` and `SELECT`. It has `ONLY` if other tables
+    /// inherit from the table.
     pub(crate) rows: String,
-    /// The target of each of the shape's columns, with a quoted name. `None` if it is not written.
+    /// The target column and its quoted name for each of the shape's columns. `None` for a column
+    /// that is not written.
     columns: Vec<Option<(String, Column)>>,
     /// The limit of each column that a value of the source's type can exceed.
     limits: Vec<Option<Limit>>,
@@ -176,7 +179,8 @@ impl Binding {
             && self.shape.key.iter().all(is_exact)
     }
 
-    /// Converts a row's values for their columns. Of an old row with a key, only the key counts.
+    /// Converts a row's values to the types of their target columns. In an old row of a table with
+    /// a key, only the key is kept.
     pub(crate) fn fit(&self, settings: &Settings, row: &mut Row, is_old: bool) -> Result<()> {
         let Shape { columns, key, .. } = &*self.shape;
         for (at, (cell, target)) in row.iter_mut().zip(&self.columns).enumerate() {
@@ -246,7 +250,8 @@ fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> ConnectorError {
     }
 }
 
-/// MySQL limits a row to 65,535 bytes, and InnoDB its columns of up to 255 bytes to 8,126.
+/// Returns true if a row could come close to MySQL's size limits: 65,535 bytes in total, and in
+/// InnoDB 8,126 bytes for columns of up to 255 bytes.
 fn exceeds_row_size(shape: &Shape) -> bool {
     let sizes = shape.columns.iter().map(|column| match column.column_type.kind {
         SqlType::Text(Some(length @ ..=255)) => length * 4,
@@ -291,7 +296,8 @@ pub(crate) fn creation(engine: Engine, collation: &str, shape: &Shape) -> String
     format!("CREATE TABLE IF NOT EXISTS {} ({parts}){options}", engine.qualified(&shape.table))
 }
 
-/// Returns the statement that adds and widens columns, if the table needs that.
+/// Returns the `ALTER TABLE` statement that adds and widens columns, or `None` if no change is
+/// needed or allowed.
 pub(crate) fn alterations(
     settings: &Settings,
     collation: &str,

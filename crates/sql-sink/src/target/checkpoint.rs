@@ -43,12 +43,14 @@ pub(crate) fn is_own_table(name: &str) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) topic_id: Option<String>,
-    /// `None` until the first commit.
+    /// The offset of the next record to apply. `None` until the first commit.
     pub(crate) next_offset: Option<i64>,
-    /// The offset and the timestamp of the last record with a value. They reveal a restored log.
+    /// The offset and the timestamp of the last record with a value. They are used to detect a
+    /// restored log.
     pub(crate) last_record: Option<(i64, i64)>,
     pub(crate) marks: DedupState,
-    /// Grows whenever a task takes the partition, and only that task can store the checkpoint.
+    /// The fencing epoch. It increases whenever a task claims the partition, and only that task can
+    /// store the checkpoint.
     epoch: i64,
     /// The stored number of commits. It reveals a target that was restored under a running task.
     pub(crate) commits: i64,
@@ -105,7 +107,7 @@ impl Target {
         .await
     }
 
-    /// Takes a partition from whichever task had it, and returns its checkpoint.
+    /// Takes over a partition from its previous task, and returns the partition's checkpoint.
     pub(crate) async fn claim(&mut self, partition: &TopicPartition) -> Result<Checkpoint> {
         let (row, owner) = (self.row_of(partition), literal(&self.owner));
         // A stalled task would otherwise keep its locks.
@@ -193,7 +195,8 @@ impl Target {
         if is_stored { Ok(()) } else { Err(fenced(partition)) }
     }
 
-    /// Applies an operator's move. Moving back forgets the lane marks, so the records apply again.
+    /// Applies an operator's offset change to the checkpoints. Moving back clears the lane marks,
+    /// so that the records are applied again.
     pub(crate) async fn move_checkpoints(
         &mut self,
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
@@ -236,14 +239,15 @@ impl Target {
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }
 
-    /// Keeps all running snapshots from deleting rows and from ending a defect.
+    /// Invalidates all running snapshots, so that they neither delete rows nor clear a defect.
     pub(crate) async fn void_snapshots(&mut self) -> Result<()> {
         self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
         self.note_skipped_records().await
     }
 
-    /// Rejects a second source for a table, because a truncate or a snapshot of one source would
-    /// delete the other's rows. Another connector may copy the same table from a new trail.
+    /// Registers a table's source, and rejects a second source, because a truncate or a snapshot of
+    /// one source would delete the other's rows. Another connector may copy the same table from a
+    /// new trail.
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,
@@ -279,7 +283,7 @@ impl Target {
         Ok(())
     }
 
-    /// Stores that this connector writes a table.
+    /// Records in the target that this connector writes the table.
     pub(crate) async fn remember(
         &mut self,
         table: &TableName,

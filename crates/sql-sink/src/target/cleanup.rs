@@ -18,20 +18,20 @@ use crate::types::Engine;
 pub(crate) struct Cleanup<'a> {
     pub(crate) tables: &'a [&'a Binding],
     pub(crate) statements: &'a [Statement<'a>],
-    /// Whether they remove every row of their tables.
+    /// Whether the statements remove every row of their tables.
     pub(crate) empties: bool,
 }
 
 /// A foreign key, trigger, rule or partition through which a delete can reach another table.
 struct Link {
     description: String,
-    /// The statement that removes it.
+    /// The statement that removes the link.
     removal: String,
-    /// The table that it changes. Empty for a trigger or a rule.
+    /// The table that the link changes. Empty for a trigger or a rule.
     reaches: String,
-    /// Whether the counters miss its effect, such as that of a trigger which runs at the commit.
+    /// Whether the row counters miss the link's effect, as for a trigger that runs at commit.
     is_unmeasured: bool,
-    /// Whether `session_replication_role` turns it off.
+    /// Whether `session_replication_role` disables the link.
     can_suspend: bool,
 }
 
@@ -43,13 +43,14 @@ impl Link {
     }
 }
 
-/// The result of one attempt in PostgreSQL.
+/// The result of one clean-up attempt in PostgreSQL.
 enum Outcome<'a> {
     Removed(u64),
     RolledBack(&'a Link),
 }
 
-/// The cleaned tables with their partitions, except for partitions that are copies in their own right.
+/// SQL common table expressions that list the cleaned tables with their partitions, except for
+/// partitions that are copies of other source tables.
 const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
     tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
     copies AS (SELECT id FROM tree JOIN pg_catalog.pg_class c ON c.oid = id
@@ -58,7 +59,8 @@ const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
             WHERE target_table IN (relname::text, nspname || '.' || relname))),
     own AS (TABLE tree EXCEPT TABLE copies)";
 
-/// Bits 8 and 16 of `tgtype` are DELETE and UPDATE. A soft delete is an update.
+/// Lists the links through which a delete can reach other tables. Bits 8 and 16 of `tgtype` are
+/// DELETE and UPDATE. A soft delete is an update.
 const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT current_setting('track_counts')::boolean,
     can_suspend FROM (
     SELECT 1, format('partition %s, which is the copy of another source table,', id),
@@ -95,7 +97,8 @@ const CHANGED_ROWS: &str =
     WHERE pid = pg_backend_pid() AND relpersistence <> 't'
         AND (relkind::text, mode) IN (('r', 'AccessExclusiveLock'), ('f', 'RowExclusiveLock'))";
 
-/// MySQL counts the statements of triggers too, and a trigger cannot write its own table.
+/// Reads the session's counts of write statements. MySQL includes those of triggers, and a trigger
+/// cannot write its own table.
 const WRITES: &str =
     "SHOW SESSION STATUS WHERE Variable_name IN ('Com_insert', 'Com_insert_select', 'Com_update',
     'Com_update_multi', 'Com_delete', 'Com_delete_multi', 'Com_replace', 'Com_replace_select')";
@@ -162,7 +165,8 @@ impl Target {
         Err(reaches_other_table(cleanup, links.first().unwrap_or(&unnamed), ""))
     }
 
-    /// The first attempt has all constraints and triggers, so those that reject a delete still do.
+    /// Runs a cleanup on PostgreSQL and returns the number of removed rows. The first attempt
+    /// leaves all constraints and triggers enabled, so that they can still reject a delete.
     async fn clean_up_postgres(
         &mut self,
         settings: &Settings,
@@ -253,7 +257,8 @@ fn names(cleanup: &Cleanup<'_>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// `grant` is the statement that lets the sink suspend the link, or empty.
+/// Returns the error for a cleanup that would change other rows through `link`. `grant` is the
+/// statement that lets the sink suspend the link, or empty.
 fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> ConnectorError {
     let what = format!(
         "removing old rows of {} would also change other rows, because {} acts on them",

@@ -26,7 +26,7 @@ pub(crate) enum Defect {
 /// The defect of each table that has one.
 pub(crate) type Defects = BTreeMap<String, Defect>;
 
-/// A snapshot of which the table has every row so far.
+/// The state of a running snapshot from which the table has received every row so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Snapshot {
@@ -35,7 +35,7 @@ enum Snapshot {
     Running,
 }
 
-/// Something that happens to a copy.
+/// An event that changes the state of a table's copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
     /// The sink writes the table without listing its source.
@@ -91,7 +91,8 @@ impl CopyState {
         self.is_written || self.defect.is_some() || self.snapshot.is_some()
     }
 
-    /// An unreadable state must not pass for a complete copy.
+    /// Parses a stored state. An unreadable state counts as a copy that missed a change, never as a
+    /// complete one.
     fn parse(json: &str) -> Self {
         serde_json::from_str(json)
             .unwrap_or_else(|_| Self::default().after(CopyEvent::MissedChange))

@@ -22,7 +22,7 @@ use crate::settings::Settings;
 use crate::sql::{Binding, Statement, Table};
 use crate::types::Engine;
 
-/// The rows of a query as text. NULL is empty.
+/// The rows of a query result as text. NULL becomes an empty string.
 type Rows = Vec<Vec<String>>;
 
 enum Session {
@@ -34,7 +34,8 @@ enum Session {
 pub(crate) struct Target {
     session: Session,
     connector: String,
-    /// Names this connection in the checkpoints that it owns, so that a successor can end it.
+    /// The name of this connection in the checkpoints that it owns, so that a successor can
+    /// terminate the connection.
     owner: String,
     /// Whether a table's defect has changed since the writer last reported the defects.
     pub(crate) has_new_defects: bool,
@@ -91,8 +92,8 @@ impl Target {
         }
     }
 
-    /// Runs DDL, and returns the table afterwards. Another task may run the same at the same time,
-    /// so an error counts only if `is_done` rejects the table.
+    /// Runs DDL, and returns the table's new description. Another task may run the same DDL
+    /// concurrently, so an error is reported only if `is_done` rejects the table.
     pub(crate) async fn define(
         &mut self,
         name: &TableName,
@@ -110,7 +111,8 @@ impl Target {
         }
     }
 
-    /// Creates a schema, or in MySQL a database, unless it exists. `IF NOT EXISTS` needs the privilege too.
+    /// Creates a schema, or in MySQL a database, unless it exists. The catalog is checked first,
+    /// because `IF NOT EXISTS` also needs the privilege to create.
     pub(crate) async fn ensure_schema(&mut self, schema: &str) -> Result<()> {
         let (view, column) = match self.engine() {
             Engine::Postgres => ("pg_catalog.pg_namespace", "nspname"),
@@ -127,7 +129,8 @@ impl Target {
         Ok(())
     }
 
-    /// Returns `None` if the table does not exist. A table without transactions is an error.
+    /// Reads a table's definition from the target, or returns `None` if it does not exist. A
+    /// non-transactional table is an error.
     pub(crate) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
         match &mut self.session {
             Session::Postgres(session) => session.describe(name).await,
@@ -135,8 +138,9 @@ impl Target {
         }
     }
 
-    /// Ends the run if a table has gained an inheriting table since it was described. With
-    /// `checks_links`, a first foreign key or trigger ends it too.
+    /// Fails with a retryable error if a table has gained an inheriting table since it was
+    /// described. With `checks_links`, also fails if a table has gained its first foreign key or
+    /// trigger.
     pub(crate) async fn check_descriptions(
         &mut self,
         bindings: &[&Binding],
@@ -167,7 +171,8 @@ impl Target {
     }
 }
 
-/// Rewords an error of the shared connection code, which speaks of a source's keys.
+/// Rewords an error from the shared connection code, whose messages name a source connector's
+/// configuration keys.
 fn not_connected(error: ConnectorError) -> ConnectorError {
     let reworded = |text: &str| {
         text.replace("database.ssl.truststore", "ssl-ca")

@@ -13,14 +13,17 @@ use crate::settings::Settings;
 use crate::sql::{Column, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
-/// Strict mode turns truncation into an error. Zero dates and zero keys stay as the source has them.
+/// The SQL that sets up a session. Strict mode turns truncation into an error. Zero dates and zero
+/// keys stay as the source has them.
 const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0, sql_mode = \
     'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO,NO_BACKSLASH_ESCAPES,NO_ENGINE_SUBSTITUTION'";
 
-/// Altering or clearing a large table takes long. TCP keepalive finds a server that is gone.
+/// Timeout for a statement's response. It is long because altering or clearing a large table is
+/// slow. TCP keepalive detects a dead server.
 const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
 
-/// Errors that a value or a constraint causes. 1242 is the guard of an upsert, 1644 a trigger's SIGNAL.
+/// The numbers of the errors that a value or a constraint causes. 1242 comes from the guard of an
+/// upsert, and 1644 from a trigger's `SIGNAL`.
 const BAD_VALUE: [u16; 20] = [
     1048, 1062, 1118, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644, 1690,
     3140, 3141, 3819, 4025,
@@ -73,7 +76,7 @@ impl MySql {
     pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
         let mut counts = Vec::with_capacity(statements.len());
         for Statement { sql, .. } in statements {
-            // The server would close the connection, and the task would retry for ever.
+            // The server would close the connection, and the task would retry forever.
             if sql.len() + 1 >= self.max_packet {
                 let what = format!(
                     "its statement has {} bytes, but max_allowed_packet is {}",
@@ -188,7 +191,8 @@ fn refers_to(name: &TableName) -> String {
     format!("{side} = {schema} AND referenced_table_name = {table}")
 }
 
-/// Returns a query for the foreign keys and triggers of tables that their descriptions lack.
+/// Returns a query for the tables that have gained a foreign key or trigger since they were
+/// described.
 pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
     let unlinked = tables.iter().filter(|table| !table.is_linked);
     let parents = unlinked.map(|table| refers_to(&table.name)).collect::<Vec<_>>().join(" OR ");
@@ -209,7 +213,8 @@ pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
     tables.iter().map(query).collect::<Vec<_>>().join(" UNION ALL ")
 }
 
-/// Returns a query for the triggers that a delete or a soft delete fires, as `cleanup` lists links.
+/// Returns a query for the triggers that a delete or a soft delete fires. Its rows have the format
+/// of the links in `cleanup`.
 pub(super) fn removal_triggers(name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!(

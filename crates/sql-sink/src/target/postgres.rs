@@ -25,10 +25,11 @@ const MAX_PREPARED: usize = 1_000;
 /// The most statements that are sent before their answers are read.
 const PIPELINE: usize = 500;
 
-/// A prepared statement keeps its plan while its table grows, so it is prepared again this often.
+/// Age at which a statement is prepared again, because it would keep its plan while the table
+/// grows.
 const PREPARED_AGE: Duration = Duration::from_secs(2);
 
-/// A lock wait ends after a minute, so that the status can report it.
+/// Session settings. A lock wait times out after a minute, so that the status can report it.
 const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
     SET extra_float_digits = 3; SET bytea_output = hex; SET standard_conforming_strings = on;
     SET array_nulls = on; SET default_transaction_isolation = 'read committed'; SET jit = off;
@@ -226,7 +227,8 @@ pub(super) fn changed_tables(tables: &[&Table], checks_links: bool) -> String {
     )
 }
 
-/// Foreign keys are implemented by triggers on both of their tables. A partition can have its own.
+/// A SQL condition that is true if a table has triggers, rules or foreign keys. Foreign keys are
+/// implemented by triggers on both of their tables, and a partition can have its own.
 const LINKED: &str = "relhastriggers OR relhasrules OR relkind = 'p' AND true IN (
     SELECT (SELECT relhastriggers FROM pg_catalog.pg_class WHERE oid = relid) FROM pg_partition_tree(c.oid))";
 
@@ -235,7 +237,7 @@ const TABLE: &str = "SELECT relkind, relpersistence, {linked}, relhassubclass, c
     FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_constraint ON conrelid = c.oid AND contype = 'p'
     WHERE c.oid = $1";
 
-/// A domain is replaced by its base type.
+/// Lists a table's columns, with domains replaced by their base types.
 const COLUMNS: &str = "WITH RECURSIVE typed AS (
         SELECT attnum, atttypid AS type, atttypmod AS modifier FROM pg_catalog.pg_attribute
         WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
@@ -246,14 +248,15 @@ const COLUMNS: &str = "WITH RECURSIVE typed AS (
     FROM typed JOIN pg_catalog.pg_type t ON t.oid = type AND typtype <> 'd'
     JOIN pg_catalog.pg_attribute a ON attrelid = $1 AND a.attnum = typed.attnum ORDER BY a.attnum";
 
-/// The columns are NULL for an index that ON CONFLICT cannot use.
+/// Lists the columns of each unique or exclusion index, or NULL for an index that ON CONFLICT
+/// cannot use.
 const KEYS: &str = "SELECT CASE WHEN indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
         THEN (SELECT json_agg(attname ORDER BY attname) FROM pg_catalog.pg_attribute
               WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])) END
     FROM pg_catalog.pg_index WHERE indrelid = $1 AND (indisunique OR indisexclusion)
     ORDER BY indisprimary DESC, indexrelid";
 
-/// The classes are those of the manual's appendix A.
+/// Converts a PostgreSQL error by its SQLSTATE class (appendix A of the manual).
 fn classified(error: &tokio_postgres::Error) -> ConnectorError {
     let Some(answer) = error.as_db_error() else {
         let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));

@@ -11,11 +11,12 @@ use crate::record::{Provenance, TableName};
 use crate::sql::literal;
 use crate::types::Engine;
 
-/// The outcome for a table that has the source's names.
+/// The result of checking whether a table with the source's names is the source table itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Likeness {
     OtherServer,
-    /// The server looks like the source, but the table is empty. The source of a row would not be.
+    /// The server looks like the source, but the table is empty. A table that had produced a row
+    /// would not be empty.
     Empty,
     Source,
 }
@@ -54,7 +55,8 @@ impl Target {
         })
     }
 
-    /// Judges an existing table for which [`Self::is_namesake`] holds.
+    /// Determines whether an existing table, for which [`Self::is_namesake`] holds, is the source
+    /// table itself.
     pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<Likeness> {
         let name = self.engine().qualified(&source.table);
         let mut is_used = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
@@ -97,8 +99,8 @@ impl Target {
     }
 }
 
-/// Lists the slots from which a connector can have read position `$1`. A slot that another program
-/// is reading, such as a subscriber, does not count.
+/// A query for the replication slots from which a connector can have read position `$1`. A slot
+/// that another program is reading, such as a subscriber, does not count.
 const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_catalog.pg_stat_activity ON pid = active_pid
     WHERE database = current_database() AND pg_current_wal_insert_lsn() - '0/0' >= $1
     AND coalesce(application_name ~* '^(highwater|debezium)', true)";
@@ -106,7 +108,7 @@ const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_
 const VARIABLES: &str =
     "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'log_bin_basename')";
 
-/// Lists the readers of the binary log on the sink's own host. Replicas are on other hosts.
+/// A query for the binary log readers on the sink's own host. Replicas are on other hosts.
 const LOCAL_READERS: &str =
     "SELECT 1 FROM information_schema.processlist r, information_schema.processlist own
     WHERE r.command LIKE 'Binlog Dump%' AND own.id = CONNECTION_ID()
@@ -115,9 +117,9 @@ const LOCAL_READERS: &str =
 /// The facts that a MySQL target reveals about its binary log.
 struct BinaryLog {
     server_id: u64,
-    /// Empty in MariaDB.
+    /// The server's UUID. Empty in MariaDB.
     uuid: String,
-    /// The path of the files, without their number.
+    /// The path of the binary log files, without their number.
     path: String,
     /// The number and the size of the last file, if the user may see them.
     end: Option<(u64, u64)>,

@@ -2,13 +2,15 @@
 
 use super::{ColumnType, Engine, SqlType as T};
 
-/// The longest `varchar` or `varbinary` in MySQL. Longer ones would soon exceed its row size.
+/// The maximum length of a `varchar` or `varbinary` column that the sink creates in MySQL. Longer
+/// columns would soon exceed the row size limit.
 const MYSQL_INLINE: u32 = 255;
 
-/// The characters of utf8mb4 that fit into an InnoDB index.
+/// The number of utf8mb4 characters that fit into an InnoDB index.
 const MYSQL_INDEX: u32 = 768;
 
-/// Returns the declaration. `key_columns` is the size of the key that the column is in, or 0.
+/// Returns the SQL type for a new column. `key_columns` is the number of columns in the key that
+/// contains this column, or 0.
 pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
     let native = column.native.as_ref().filter(|(own, _)| *own == engine).map(|(_, name)| name);
     let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);
@@ -52,7 +54,8 @@ fn postgres(kind: T) -> String {
     }
 }
 
-/// `key_length` is the longest text that the column may have as part of a key.
+/// Returns the MySQL column type for `kind`. `key_length` is the maximum text length of a key
+/// column.
 fn mysql(kind: T, key_length: Option<u32>) -> String {
     let sized = |length: Option<u32>, short: &str, long: &str| match (key_length, length) {
         (Some(most), _) => format!("{short}({})", length.unwrap_or(most).clamp(1, most.max(1))),

@@ -10,7 +10,7 @@ use super::{Engine, Limit, SqlType as T};
 /// The reason that a value does not fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
-    /// `time.truncate.enabled` would accept it.
+    /// The value has too many fractional second digits. `time.truncate.enabled` would accept it.
     FractionalSeconds,
     Other(&'static str),
 }
@@ -150,8 +150,8 @@ pub(crate) fn is_number(text: &str) -> bool {
     significant(text).is_some()
 }
 
-/// Returns the digits before and after the point without outer zeros, and the power of ten of the
-/// last of those digits.
+/// Returns a number's digits before and after the point without outer zeros, and the power of ten
+/// of the last of those digits. Returns `None` if the text is not a number.
 pub(super) fn significant(text: &str) -> Option<([&str; 2], i64)> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, exponent) = match unsigned.split_once(['e', 'E']) {
@@ -170,7 +170,8 @@ pub(super) fn significant(text: &str) -> Option<([&str; 2], i64)> {
     Some(([kept, fraction], if kept.is_empty() && fraction.is_empty() { 0 } else { power }))
 }
 
-/// Returns the fractional digits that a number needs. The target judges text that is no number.
+/// Returns the number of fractional digits that a number needs. Returns 0 for text that is not a
+/// number, which the target then validates.
 pub(super) fn scale(text: &str) -> i64 {
     significant(text).map_or(0, |(_, power)| (-power).max(0))
 }
@@ -182,7 +183,8 @@ fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
     significant(&stored).is_some_and(|read| (read.0.concat(), read.1) == (digits.concat(), power))
 }
 
-/// MySQL stores the numbers of a JSON document as 64-bit integers or as doubles.
+/// Returns true if MySQL can store every number in a JSON document exactly, as a 64-bit integer or
+/// a double.
 fn keeps_numbers(document: &Value) -> bool {
     match document {
         Value::Number(number) => {

@@ -11,13 +11,14 @@ const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Limit {
     Bytes(usize),
-    /// The most digits after the point. A negative number requires zeros before it.
+    /// The maximum number of digits after the decimal point. A negative number requires that many
+    /// zeros before the point.
     Scale(i64),
     Money,
     FractionalSeconds(usize),
     /// The smallest field of an interval, as an index into [`FIELDS`].
     LastField(usize),
-    /// MySQL adds a century to the years 1 to 99.
+    /// A `YEAR` column, in which MySQL adds a century to the years 1 to 99.
     Year,
 }
 

@@ -27,23 +27,24 @@ pub(crate) enum SqlType {
     Boolean,
     /// A signed integer of this many bits.
     Integer(u32),
-    /// The precision and the scale, if they are limited.
+    /// A decimal with its precision and scale, if they are limited.
     Decimal(Option<(u32, u32)>),
     Float32,
     Float64,
     Date,
-    /// The number of fractional digits, as for timestamps and intervals.
+    /// A time of day. The number is the count of fractional-second digits, as in the timestamp and
+    /// interval variants.
     Time(u32),
     Timestamp(u32),
     ZonedTimestamp(u32),
     Interval(u32),
-    /// The most characters, if they are limited.
+    /// Text, with its maximum length in characters if it has one.
     Text(Option<u32>),
-    /// `\x00ff`, and the most bytes if they are limited.
+    /// Bytes, written as `\x00ff`, with their maximum length if there is one.
     Binary(Option<u32>),
     Uuid,
     Json,
-    /// Exactly this many bits: `0101`.
+    /// A bit string of exactly this length, written as `0101`.
     Bits(u32),
     /// Any other type. Its values are the source's text, and only the target can check them.
     Other,

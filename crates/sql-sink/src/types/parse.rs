@@ -2,7 +2,7 @@
 
 use super::{Engine, SqlType as T};
 
-/// The database that named a type.
+/// The kind of database from which a type name comes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     Postgres,
@@ -126,7 +126,8 @@ impl ColumnType {
     }
 }
 
-/// Returns the words, the numbers in parentheses, and whether the parentheses hold nothing else.
+/// Splits a type declaration into its words, the numbers in its parentheses, and whether the
+/// parentheses hold nothing else.
 pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
     let (mut words, mut sizes, mut is_plain) = (String::new(), Vec::new(), true);
     let mut rest = declared;
@@ -145,7 +146,8 @@ pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
     (words.split_ascii_whitespace().collect::<Vec<_>>().join(" "), sizes, is_plain)
 }
 
-/// Oracle and PostgreSQL allow a negative scale, and a scale above the precision.
+/// Normalizes a decimal's precision and scale. Oracle and PostgreSQL allow a negative scale, and a
+/// scale above the precision.
 fn decimal(precision: i64, scale: i64) -> (u32, u32) {
     let clamped = |digits: i64| u32::try_from(digits.clamp(0, 100_000)).unwrap_or_default();
     (clamped((precision - scale.min(0)).max(scale)), clamped(scale))

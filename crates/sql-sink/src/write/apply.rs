@@ -25,7 +25,8 @@ pub(super) struct Applier {
     context: Arc<dyn SinkContext>,
     pub(super) target: Target,
     pub(super) tables: Tables,
-    /// Whether each table's snapshot has stored keys. A rollback forgets it.
+    /// Whether each table's snapshot has stored keys, by table ID. This cache is cleared after a
+    /// rollback.
     snapshots: HashMap<i64, bool>,
     /// The counts of the open transaction.
     pub(super) counts: Counts,
@@ -61,8 +62,9 @@ impl Applier {
         Self { settings, context, target, tables, snapshots, counts, is_committed: true }
     }
 
-    /// Binds each change to its table and converts its values. It runs before a transaction begins,
-    /// unless `is_open`. A problem stays with its entry, so that earlier entries still apply.
+    /// Binds each change to its table and converts its values. `is_open` is true if a transaction
+    /// has already begun. An error is stored with its entry, so that earlier entries are still
+    /// applied.
     pub(super) async fn prepare(&mut self, batch: &mut [Entry], is_open: bool) -> Result<()> {
         join_key_changes(batch);
         let mut last: Option<Arc<Binding>> = None;
@@ -121,7 +123,8 @@ impl Applier {
         Ok(self.counts)
     }
 
-    /// Returns the index of the entry at which it stopped, with the error.
+    /// Applies a batch in the open transaction. On failure, returns the index of the entry that
+    /// failed, with the error.
     pub(super) async fn apply(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
         let groups = batch.chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone);
         let ends =
@@ -160,7 +163,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies entries of one kind. After an error of a record, the transaction is as it was before.
+    /// Applies entries of one kind. If a record is rejected, the transaction is left as it was
+    /// before the call.
     async fn attempt(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.follows_skip {
@@ -203,7 +207,8 @@ impl Applier {
         SnapshotKeys::of(self.settings.engine(), &self.settings.connector, binding)
     }
 
-    /// Returns the table's stored keys, if it has any.
+    /// Returns the table's `SnapshotKeys` if a snapshot is running, that is, if keys are stored for
+    /// the table.
     pub(super) async fn running_snapshot(
         &mut self,
         binding: &Binding,
@@ -262,7 +267,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Keeps the snapshot of one table, or of all, from deleting rows.
+    /// Invalidates the running snapshot of one table, or of all tables if `keys` is `None`, so that
+    /// it deletes no rows.
     async fn void_snapshots(&mut self, keys: Option<&SnapshotKeys>) -> Result<()> {
         let Some(keys) = keys else {
             self.snapshots.clear();
@@ -306,7 +312,8 @@ impl Applier {
     }
 }
 
-/// A tombstone takes its table from the record before it. If that is gone, the delete must not be lost.
+/// Returns the error for a tombstone whose target table is unknown, so that the delete is not lost.
+/// A tombstone normally takes its table from the preceding record.
 fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
     let (_, table) = record.headers.iter().find(|(name, _)| name == TABLE_HEADER)?;
     let table = String::from_utf8_lossy(table);

@@ -9,8 +9,9 @@ use super::Entry;
 use crate::error::{bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
-/// Joins the key changes whose create lacks a value. Without its delete directly before it, it is a bad
-/// record: the old row may be gone, or may still lack earlier changes from its own partition.
+/// Merges the delete and the create of a key change if the create lacks a column value. Such a
+/// create is a bad record unless its delete directly precedes it: the old row may be gone, or may
+/// still lack earlier changes from its own partition.
 pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };

@@ -27,17 +27,18 @@ struct Entry {
     record: LogRecord,
     hw: Option<Hw>,
     change: Option<Change>,
-    /// Set by the writer once the change's table exists.
+    /// The change's target table. The writer sets it once the table exists.
     binding: Option<Arc<Binding>>,
     /// The reason that the record cannot be written.
     problem: Option<Box<ConnectorError>>,
     /// Whether the target transaction may commit after this entry.
     is_boundary: bool,
-    /// Identifies the key change that this record is a part of.
+    /// The identifier of the key change that this record is a part of, if any.
     key_change: Option<String>,
     /// Whether the worker skipped a bad record just before this one.
     follows_skip: bool,
-    /// Whether it is the first half of an update that the source stored as a delete and an insert.
+    /// Whether the record is the first half of an update that the source stored as a delete and an
+    /// insert.
     is_replaced: bool,
 }
 

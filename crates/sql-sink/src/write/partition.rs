@@ -8,10 +8,10 @@ use highwater_connector::{Hw, LogRecord, TopicPartition};
 use crate::error::{Result, position_lost};
 use crate::target::Checkpoint;
 
-/// The state of a partition after the records that were queued so far.
+/// The state of a partition after the records that have been queued so far.
 #[derive(Debug, Default)]
 pub(super) struct PartitionState {
-    /// `None` until a record was read, if there is no checkpoint.
+    /// The offset of the next record. `None` if there is no checkpoint and no record has been read.
     pub(super) next_offset: Option<i64>,
     expected: Option<(i64, i64)>,
     marks: DedupState,
@@ -41,7 +41,8 @@ impl PartitionState {
         Ok(self.next_offset.is_some_and(|next| *offset < next))
     }
 
-    /// Checks a jump of the consumer, which is harmless only if it passes no unread record.
+    /// Checks a jump of the consumer's position, which is harmless only if it skips no unread
+    /// record.
     pub(super) fn check_move(&self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
         match self.next_offset {
             Some(next) if to < from => Err(position_lost(format!(

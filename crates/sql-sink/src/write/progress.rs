@@ -4,13 +4,13 @@ use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
 use crate::target::{Defect, Defects, dismissal};
 
-/// Counts since the task started.
+/// Row and gap counts since the task started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) rows: u64,
-    /// Rows that an update inserted without the values that it did not have.
+    /// Rows that were inserted from an update that lacked some column values.
     pub(super) incomplete: u64,
-    /// Changes of a table without a key that matched no row.
+    /// The number of changes that matched no row in a table without a key.
     pub(super) not_found: u64,
     pub(super) swept: u64,
     pub(super) gaps: u64,
@@ -31,9 +31,10 @@ pub(super) struct Progress {
     pub(super) committed: SinkOffsets,
     pub(super) counts: Counts,
     pub(super) transactions: u64,
-    /// The batches that were written into a transaction which stayed open.
+    /// The number of batches that were written into a transaction which stayed open.
     pub(super) batches: u64,
-    /// The entries that the writer has finished with, or holds until their transaction is complete.
+    /// The number of entries that the writer has finished with, or holds until their transaction is
+    /// complete.
     pub(super) handled: u64,
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,

@@ -37,7 +37,8 @@ fn is_incomplete(entry: &Entry) -> bool {
 }
 
 impl Applier {
-    /// Applies changes of rows. After an error of a record, the transaction is as it was before.
+    /// Applies row changes. If a record is rejected, the transaction is left as it was before the
+    /// call.
     pub(super) async fn write_rows(&mut self, entries: &[Entry]) -> Result<()> {
         let steps = steps(entries.iter().filter_map(Entry::action));
         let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
@@ -80,7 +81,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns the row count of each statement. After an error the savepoint still exists.
+    /// Runs a plan inside a savepoint, and returns the row count of each statement. After an error
+    /// the savepoint still exists.
     async fn run(&mut self, plan: &mut Plan<'_>) -> Result<Vec<u64>> {
         let displaces = |statement: &Statement<'_>| statement.count == Count::Displaced;
         if plan.is_cleanup {

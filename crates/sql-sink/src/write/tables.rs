@@ -28,7 +28,8 @@ impl Tables {
         self.described.contains_key(name)
     }
 
-    /// Returns `None` if the change has no effect, because its table is missing or empty.
+    /// Binds a change to its target table. Returns `None` if the change has no effect, because the
+    /// table is missing or empty.
     pub(super) async fn bind(
         &mut self,
         (settings, target): (&Settings, &mut Target),
@@ -117,8 +118,8 @@ impl Tables {
     }
 }
 
-/// Describes a table. If the sink has written it and it is gone, that is stored before anything
-/// creates it again.
+/// Describes a table, or returns `None` if it does not exist. If the sink has written the table
+/// before, the drop is recorded before anything creates the table again.
 async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Option<Table>> {
     let name = &shape.table;
     if let Some(table) = target.describe(name).await? {
@@ -151,7 +152,8 @@ fn creates_table(settings: &Settings, action: &Action) -> bool {
     }
 }
 
-/// PostgreSQL would shorten a long name silently, so that two tables or columns could share it.
+/// Rejects names that are too long, empty or contain NUL. PostgreSQL would silently truncate a long
+/// name, so that two tables or columns could share it.
 fn check_names(engine: Engine, shape: &Shape) -> Result<()> {
     let TableName { schema, table } = &shape.table;
     let is_wrong = |name: &&String| {

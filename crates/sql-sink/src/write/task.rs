@@ -23,32 +23,35 @@ use crate::record::{Decoded, Decoder, key_change};
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target};
 
-/// The time that a call waits for the writer, so that the worker keeps polling its group.
+/// The maximum time that `put` waits for the writer, so that the worker keeps polling its consumer
+/// group.
 const PUT_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The queue counts each record with at least this size, which bounds the number of small ones.
+/// Minimum size that a record counts for in the queue, which bounds the number of small records.
 const MIN_RECORD_BYTES: usize = 256;
 
-/// A writer and the state of its partitions.
+/// A running writer and the state of its partitions.
 struct Run {
     queue: mpsc::UnboundedSender<Parcel>,
-    /// The free bytes of the queue.
+    /// The free space in the queue, with one permit per byte.
     room: Arc<Semaphore>,
     queued: u64,
     writer: JoinHandle<()>,
     partitions: BTreeMap<TopicPartition, PartitionState>,
-    /// The partitions that are inside a source transaction. Nothing commits while there is one.
+    /// The number of partitions that are inside a source transaction. Nothing commits while this is
+    /// above zero.
     open: usize,
     /// The partition whose last record is the delete of a key change, and whether a flush has seen it.
     /// The delete waits for the create, which may be in another partition.
     held: Option<(TopicPartition, bool)>,
-    /// Whether the worker has records that found no room. The create may be among them.
+    /// Whether the worker has records that did not fit into the queue. The create of a held key
+    /// change may be among them.
     has_backlog: bool,
 }
 
 impl Drop for Run {
-    /// The target rolls back what was not committed when the connection closes.
+    /// Aborts the writer. The target rolls back uncommitted work when the connection closes.
     fn drop(&mut self) {
         self.writer.abort();
     }
@@ -79,7 +82,7 @@ impl SqlSinkTask {
         }
     }
 
-    /// Claims a partition, and makes the worker read from its checkpoint.
+    /// Claims the partitions, and makes the worker read each one from its checkpoint.
     async fn resume(
         &self,
         context: &dyn SinkContext,
@@ -106,7 +109,7 @@ impl SqlSinkTask {
         Ok(checkpoints)
     }
 
-    /// Appends the entries of a record.
+    /// Decodes a record and appends its entries, unless the checkpoint already covers the record.
     async fn admit(
         &mut self,
         context: &dyn SinkContext,

@@ -14,7 +14,7 @@ use crate::error::{Result, code, retry};
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target};
 
-/// The bytes of records in one batch, and in the queue.
+/// The maximum size of the records in one batch, and in the queue, in bytes.
 pub(super) const BATCH_BYTES: usize = 4 << 20;
 
 /// The longest time that a target transaction keeps its locks while no record arrives.
@@ -23,10 +23,11 @@ const OPEN_TIMEOUT: Duration = Duration::from_mins(5);
 /// The interval at which an idle writer looks for a target that is gone or was restored.
 const IDLE_CHECK: Duration = Duration::from_secs(5);
 
-/// The attempts at a transaction that meets deadlocks, before the task restarts with a backoff.
+/// The number of attempts at a transaction that meets deadlocks, before the task restarts with a
+/// backoff.
 const ATTEMPTS: u32 = 3;
 
-/// Entries, and their share of the queue.
+/// A group of entries, with the permit for the queue space that they occupy.
 pub(super) struct Parcel {
     pub(super) entries: Vec<Entry>,
     pub(super) _room: Option<OwnedSemaphorePermit>,
@@ -121,8 +122,8 @@ impl Writer {
             .map_err(|_| retry(code::INTERRUPTED, what))
     }
 
-    /// Returns the number of entries to write now. The start of a source transaction waits in memory
-    /// until it is complete or fills a batch.
+    /// Returns the number of entries to write now. The first part of a source transaction waits in
+    /// memory until the transaction is complete or fills a batch.
     fn next_batch(&self, pending: &[Entry]) -> usize {
         let batch = &pending[..pending.len().min(self.batch_size)];
         let end = match self.is_open {

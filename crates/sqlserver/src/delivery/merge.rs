@@ -7,19 +7,20 @@ use crate::position::RowKey;
 use crate::position::operation::{AFTER, BEFORE, DELETE, INSERT};
 use crate::schema::ChangeRow;
 
-/// An event has up to two rows, and the row after them shows whether the transaction has ended.
+/// Number of rows to read ahead. An event has up to two rows, and the next row shows whether the
+/// transaction has ended.
 const LOOKAHEAD: usize = 3;
 
 /// An insert, an update or a delete.
 #[derive(Debug)]
 pub(crate) struct Event {
-    /// The index of its table.
+    /// The index of the event's table.
     pub(crate) table: usize,
     pub(crate) before: Option<ChangeRow>,
     pub(crate) after: Option<ChangeRow>,
-    /// The key of its last row.
+    /// The key of the event's last row.
     pub(crate) key: RowKey,
-    /// Whether it ends its transaction.
+    /// Whether the event ends its transaction.
     pub(crate) is_last: bool,
 }
 
@@ -29,7 +30,7 @@ struct Queue {
     is_complete: bool,
 }
 
-/// The merge of one window of whole transactions.
+/// Merges the rows of several change tables into log order, for one range of whole transactions.
 pub(crate) struct Merge {
     queues: Vec<Queue>,
     /// The first row of each queue that has one.
@@ -40,7 +41,8 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    /// With `joins`, a delete and the insert of the same log record become one update (rule R2).
+    /// Creates empty queues for `tables` tables. With `joins`, a delete and an insert from the same
+    /// log record become one update (rule R2).
     pub(crate) fn new(tables: usize, joins: bool) -> Self {
         let queues = (0..tables).map(|_| Queue::default()).collect();
         Self { queues, heads: BinaryHeap::new(), starved: (0..tables).rev().collect(), joins }
@@ -66,7 +68,8 @@ impl Merge {
     /// Returns the next event, or `None` if a page is needed or the window has ended.
     ///
     /// # Errors
-    /// The table and the key of a row that has an unknown operation, or is half of an update.
+    /// Returns the table and the key of a row that has an unknown operation, or is half of an
+    /// update.
     pub(crate) fn next(&mut self) -> Result<Option<Event>, (usize, RowKey)> {
         let head = if self.starved.is_empty() { self.heads.pop() } else { None };
         let Some(Reverse((first, table))) = head else { return Ok(None) };

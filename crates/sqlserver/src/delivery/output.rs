@@ -33,7 +33,8 @@ const SOURCE_FIELDS: &[(&str, Type)] =
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SourceBlock {
     pub(crate) commit: Lsn,
-    /// The seqval, and the row's number among neighbours with that seqval.
+    /// Debezium's `change_lsn` and `event_serial_no`: the row's `__$seqval`, and its number among
+    /// adjacent rows with that value.
     pub(crate) change: Option<(Lsn, u64)>,
 }
 
@@ -50,9 +51,9 @@ impl SourceFields for SourceBlock {
 pub(crate) struct Output {
     /// The records that are not yet passed to the worker.
     pub(crate) records: Vec<SourceRecord>,
-    /// The size of their keys and values.
+    /// The total size of the records' keys and values.
     pub(crate) bytes: usize,
-    /// Rows that were passed over, and are still to be reported to the worker.
+    /// The skipped rows that are still to be reported to the worker.
     pub(crate) skipped: Vec<SkippedRow>,
     pub(crate) history: SchemaHistory,
     pub(crate) factory: RecordFactory,
@@ -110,8 +111,8 @@ impl Output {
         })
     }
 
-    /// Returns a table's version from the position text `at` on, and describes it if it is new. Also
-    /// returns the statements that lead to it, if it begins here.
+    /// Returns the table version that applies from position `at`, and writes its description if it
+    /// is new. If the version begins at `at`, also returns the DDL statements that led to it.
     pub(crate) fn table(
         &mut self,
         (name, instance, layout): (&TableName, &Instance, &Arc<Layout>),

@@ -19,7 +19,7 @@ pub(crate) struct Capture {
     pub(crate) source: i32,
     pub(crate) instance: i32,
     pub(crate) created: i64,
-    /// Its low bound when it was first seen. Only cleanup raises that.
+    /// The instance's low bound when it was first seen. Only CDC cleanup raises the low bound.
     pub(crate) since: Lsn,
 }
 
@@ -33,7 +33,7 @@ impl Capture {
     }
 }
 
-/// A random number.
+/// The randomly generated id of a snapshot job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct JobId(u32);
 
@@ -60,13 +60,14 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Returns the end of its records' positions, by which a restart finds them in the trail.
+    /// Returns the suffix of this job's record positions, by which a restart finds the records in
+    /// the trail.
     pub(crate) fn tag(&self, order: &str) -> String {
         format!("{:08x}", self.id.0 ^ hash(order))
     }
 }
 
-/// The end of a table's last snapshot, or the reason that it needs one.
+/// The outcome of a table's last snapshot, or the reason that the table needs one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Outcome {
@@ -80,7 +81,7 @@ pub(crate) struct Outcome {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TableState {
-    /// `None` while the table has no capture instance.
+    /// The capture instance from which the table is read. `None` while the table has none.
     pub(crate) capture: Option<Capture>,
     pub(crate) jobs: VecDeque<Job>,
     pub(crate) last: Option<Outcome>,
@@ -178,7 +179,8 @@ impl State {
         self.tables.iter().filter_map(|(name, table)| Some((name, table.jobs.front()?)))
     }
 
-    /// Returns the records for the state topic. `stored` is the sequence number in the stored offset.
+    /// Returns the state topic's records for all unsaved changes. `stored` is the sequence number
+    /// in the stored offset.
     pub(crate) fn save(
         &mut self,
         generation: Generation,

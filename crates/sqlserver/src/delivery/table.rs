@@ -12,7 +12,7 @@ use crate::schema::{ChangeRow, Image, Instance, Layout, TableName};
 use crate::server::{Page, sql};
 use crate::settings::Settings;
 
-/// A table that is ready for its rows.
+/// A captured table, prepared for encoding its rows as records.
 pub(crate) struct Table {
     pub(crate) name: TableName,
     /// The qualified name.
@@ -26,7 +26,7 @@ pub(crate) struct Table {
     pub(crate) source_list: String,
     pub(crate) is_signal_table: bool,
     pub(super) has_modes: bool,
-    /// The average size of the last page's rows.
+    /// The estimated size of a row in bytes, from the last page that was read.
     pub(super) row_bytes: AtomicUsize,
 }
 
@@ -45,7 +45,8 @@ impl Table {
         Image { row: Some(row), other, ..self.image(&row.values) }
     }
 
-    /// Describes the order of a snapshot. A frontier means nothing in another order.
+    /// Returns a description of the snapshot's sort order. A stored frontier (the last key read) is
+    /// valid only for the same order.
     pub(crate) fn order_text(&self) -> String {
         let columns = self.layout.order().into_iter().map(|it| {
             let collation = it.sql_type.collation.as_deref().unwrap_or_default();
@@ -61,7 +62,8 @@ impl Table {
         if fitting < most { 1 << fitting.ilog2() } else { most }
     }
 
-    /// Adjusts that estimate. It falls slowly, because large rows may follow small ones.
+    /// Updates the estimated row size from a page. The estimate falls slowly, because large rows
+    /// may follow small ones.
     pub(crate) fn observe(&self, page: &Page) {
         if let Some(average) = page.bytes.checked_div(page.rows.len()) {
             let least = self.row_bytes.load(Ordering::Relaxed) / 4 + 1;
@@ -97,7 +99,8 @@ pub(crate) fn describe(
     Ok((columns, key))
 }
 
-/// Returns statements that lead from one version of a table to the next. It may be empty.
+/// Returns the `ALTER TABLE` statements that lead from one version of a table to the next. The
+/// result may be empty.
 pub(super) fn inferred_ddl(
     name: &TableName,
     before: &TableDescription,

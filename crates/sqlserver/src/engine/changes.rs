@@ -18,7 +18,7 @@ use crate::schema::{ChangeRow, Values};
 use crate::server::sql::{self, After};
 use crate::server::{Failure, Fields, history};
 
-/// The most change tables that one statement asks for their newest change.
+/// Maximum number of change tables whose newest change is queried in one statement.
 const TABLES_PER_QUERY: usize = 200;
 
 /// The transaction whose events are being delivered.
@@ -36,7 +36,8 @@ struct Transaction {
 }
 
 impl Engine {
-    /// Returns true if more changes are waiting.
+    /// Reads and delivers the next window of transactions. Returns true if more changes are
+    /// waiting.
     pub(super) async fn read_window(&mut self) -> Result<bool> {
         let (anchor, first) = (self.offset.anchor, self.offset.first_unread());
         let (from, most) =
@@ -59,7 +60,8 @@ impl Engine {
         Ok(is_full || upper < newest)
     }
 
-    /// Returns false if the catalog changed, so that the rest of the window must be read again.
+    /// Reads and delivers the changes up to `upper`. Returns false if the catalog changed, so that
+    /// the rest of the range must be read again.
     async fn read_changes(&mut self, commits: &[Anchor], upper: Lsn) -> Result<bool> {
         let tables = match self.changed_tables().await {
             Ok(tables) => tables,
@@ -97,7 +99,8 @@ impl Engine {
         }
     }
 
-    /// A capture instance may be disabled at any time, which drops its change table.
+    /// Handles a failed read by reloading the catalog if an object is missing. A capture instance
+    /// may be disabled at any time, which drops its change table.
     async fn recover(&mut self, failure: Failure) -> Result<bool> {
         if failure.is_missing() && self.follow_catalog().await? {
             return Ok(false);
@@ -234,7 +237,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Acts on a row of the signal table, or on a change that a table's snapshot may already contain.
+    /// Checks whether the table's snapshot may already contain the change, and handles an insert
+    /// into the signal table as a signal.
     fn observe_change(&mut self, table: &Table, event: &Event, time: i64) {
         self.check_overlap(table, time);
         if let (true, None, Some(row)) = (table.is_signal_table, &event.before, &event.after) {

@@ -36,16 +36,16 @@ pub(crate) use status::Status;
 /// The longest time between two checks of the catalog and the capture job in an idle database.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Records are passed to the worker when they reach this size.
+/// Size in bytes at which records are passed to the worker.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// The memory for the pages of all change tables, and for a chunk of a snapshot.
+/// The memory budget in bytes for the pages of all change tables, and for a chunk of a snapshot.
 const PAGE_BYTES: usize = 16 << 20;
 
 /// A message from the engine to its task.
 pub(crate) enum Message {
     Items(Vec<SourceItem>, Vec<SkippedRow>),
-    /// Store this offset, and answer when the log has it.
+    /// An offset to store. The task answers on the channel when the log has the offset.
     Store(SourceOffset, oneshot::Sender<()>),
     Failed(ConnectorError),
 }
@@ -66,7 +66,7 @@ pub(crate) struct Engine {
     tables: BTreeMap<String, Arc<Table>>,
     /// The position after the newest record.
     offset: Offset,
-    /// The position that the worker has last received.
+    /// The position that was last sent to the worker.
     sent: Offset,
     state: State,
     output: Output,
@@ -147,7 +147,7 @@ impl Engine {
         Arc::new(self.offset.clone())
     }
 
-    /// Writes the changes of the state. The position of the next record covers them.
+    /// Writes pending changes to the state topic. The position of the next record covers them.
     fn save(&mut self) {
         let stored = self.channels.stored.load(Ordering::Relaxed);
         let entries = self.state.save(self.output.factory.generation, stored);
@@ -162,7 +162,8 @@ impl Engine {
         if self.output.bytes >= BATCH_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    /// Passes on the records, and the position if it has moved. Nothing is lost if this is cancelled.
+    /// Sends the buffered records to the task, and the position if it has moved. Nothing is lost if
+    /// this call is cancelled.
     async fn flush(&mut self) -> Result<()> {
         let is_between = self.offset.partial.is_none();
         let position = is_between.then(|| self.position());
@@ -193,7 +194,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until the log has all records so far, and the offset.
+    /// Stores the offset, and waits until the log has the offset and all records so far.
     async fn checkpoint(&mut self) -> Result<()> {
         self.flush().await?;
         let (done, stored) = oneshot::channel();

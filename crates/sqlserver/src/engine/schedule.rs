@@ -18,8 +18,8 @@ pub(super) struct Backoff {
 }
 
 impl Engine {
-    /// Returns the first job that can proceed, or else the first job. The offset holds the progress of
-    /// only one table, so a partly read table keeps its turn.
+    /// Returns the first snapshot job that can proceed, or else the first job. The offset holds the
+    /// progress of only one table, so a partly read table stays first.
     pub(super) fn next_job(&self) -> Option<(&String, &Job)> {
         let reading = self.offset.reading.as_deref();
         let rank = |(name, job): &(&String, &Job)| {
@@ -50,7 +50,8 @@ impl Engine {
         }
     }
 
-    /// Pauses a table's snapshot. No changes were read during `spent`, so the pause is longer than that.
+    /// Pauses a table's snapshot after a lock conflict. No changes were read during `spent`, so the
+    /// pause is longer than `spent`.
     pub(super) fn back_off(&mut self, table: &str, spent: Duration) {
         let last = self.blocked.get(table).map_or(Duration::ZERO, |it| it.pause);
         let pause = (last * 2).max(spent * 3).clamp(MIN_PAUSE, MAX_PAUSE);

@@ -41,7 +41,8 @@ impl Engine {
         }
     }
 
-    /// Debezium's patterns match `database.schema.table`.
+    /// Returns true if a pattern matches the table, with or without its database. Debezium's
+    /// patterns match `database.schema.table`.
     fn matches(&self, patterns: &Patterns, table: &Table) -> bool {
         let name = table.name.plain();
         patterns.matches(&self.settings.full_name(&name)) || patterns.matches(&name)

@@ -23,13 +23,15 @@ use crate::server::history::{self, Clock};
 use crate::server::{Connection, Failure, sql};
 use crate::settings::Settings;
 
-/// The most reads of a table without a key that changes meanwhile.
+/// The maximum number of snapshot attempts for a table without a key that changes while it is read.
 const ATTEMPTS: u32 = 3;
 
-/// The longest time that an open query waits for the worker, since it may hold a lock (rule R8).
+/// The longest time that an open query waits for the worker. The limit exists because the query may
+/// hold a lock (rule R8).
 const PAUSE_LIMIT: Duration = Duration::from_secs(30);
 
-/// The position after a row. Few are stored, so the offset is built only on demand.
+/// The position after a snapshot row. Few positions are stored, so the offset is built only on
+/// demand.
 #[derive(Debug)]
 struct RowPosition {
     before_chunk: Arc<Offset>,
@@ -57,14 +59,14 @@ impl Position for RowPosition {
 struct Chunk {
     table: Arc<Table>,
     job: Job,
-    /// The position text of its records.
+    /// The position text of the chunk's records.
     point: String,
     time_us: i64,
     index: u64,
 }
 
 impl Engine {
-    /// Returns true if it made progress.
+    /// Reads the next snapshot chunk. Returns true if the snapshot made progress.
     pub(super) async fn read_chunk(&mut self) -> Result<bool> {
         let next = self.next_job().filter(|(name, job)| self.obstacle(name, job).is_none());
         let next =
@@ -113,8 +115,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Returns true if it ended a request because row-level security may filter the table. Any other
-    /// snapshot of such a table stops the task.
+    /// Abandons a requested snapshot and returns true if row-level security may filter the table.
+    /// Any other snapshot of such a table stops the task.
     async fn refuse_filtered(&mut self, Chunk { table, job, .. }: &Chunk) -> Result<bool> {
         let (connection, source) = (&mut self.session.connection, (&table.name, &table.instance));
         match row_security::filtered(&self.settings, connection, source).await? {
@@ -125,7 +127,9 @@ impl Engine {
         Ok(true)
     }
 
-    /// As [`Self::refuse_filtered`], for a policy that only the number of rows reveals.
+    /// Ends a requested snapshot, or stops the task, as [`Self::refuse_filtered`] does, if the
+    /// number of rows reveals a hidden row-level security policy. Returns true if a request was
+    /// ended.
     async fn refuse_incomplete(&mut self, chunk: &Chunk, rows: u64) -> Result<bool> {
         let (Chunk { table, job, .. }, Session { connection, database, .. }) =
             (chunk, &mut self.session);
@@ -256,7 +260,8 @@ impl Engine {
         self.mark(chunk, Op::SnapshotBegin(&point))
     }
 
-    /// Returns the records that remove the rows which a snapshot does not deliver.
+    /// Returns the method by which consumers learn to remove rows that the snapshot does not
+    /// deliver.
     fn removal(&self, table: &Table, job: &Job) -> Removal {
         let Settings { is_per_table, skipped, .. } = *self.settings;
         let is_partial = job.condition.is_some() && (is_per_table || !table.is_signal_table);
@@ -264,7 +269,8 @@ impl Engine {
         TableRead { is_per_table, skipped, path, is_partial, is_repeat }.removal()
     }
 
-    /// Marks tell a consumer that these are all rows (rule R2).
+    /// Writes a snapshot's begin or end mark, which tells consumers that the snapshot contains all
+    /// rows (rule R2).
     fn mark(&mut self, chunk: &mut Chunk, op: Op<'_, Image<'_>>) -> Result<()> {
         if self.removal(&chunk.table, &chunk.job) != Removal::Marks {
             return Ok(());
@@ -346,7 +352,8 @@ impl Engine {
         self.offset.reading = None;
     }
 
-    /// Ends a table's next job. The caller saves the state, and then clears the progress.
+    /// Ends a table's current snapshot job. The caller must save the state, and then clear the
+    /// progress.
     pub(super) fn end_job(&mut self, table: &str, state: &str, reason: Option<String>) {
         let rows =
             self.offset.reading.as_ref().filter(|it| it.table == table).map_or(0, |it| it.rows);
@@ -378,7 +385,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Without a key, consumers cannot merge a change with a snapshot that already contains it.
+    /// Checks whether a change may already be in the table's last snapshot. Without a key,
+    /// consumers cannot merge the two.
     pub(super) fn check_overlap(&mut self, table: &Table, commit_time: i64) {
         // A commit time is rounded to 1/300 s.
         let overlaps = |it: &&Outcome| it.read_until.is_some_and(|end| commit_time <= end + 4_000);

@@ -16,7 +16,7 @@ use crate::preflight::{Session, stored_offset, tables};
 use crate::server::{history, user_tables};
 use crate::settings::{Settings, SnapshotMode};
 
-/// Returns true if this configuration answers the error by starting over.
+/// Returns true if `snapshot.mode` makes the connector respond to this error by starting over.
 pub(crate) fn is_lost_position(settings: &Settings, error: &ConnectorError) -> bool {
     matches!(settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always)
         && [code::CLEANED, code::OTHER_DATABASE, code::OFFSET].contains(&error.code)
@@ -109,7 +109,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Stores the first offset at once, so that a restart cannot begin at a later commit.
+    /// Starts at the newest captured commit. The first offset is stored at once, so that a restart
+    /// cannot begin at a later commit.
     async fn begin(&mut self, had_offset: bool) -> Result<()> {
         let Session { connection, database, catalog, .. } = &mut self.session;
         if let Some(error) =
@@ -133,7 +134,7 @@ impl Engine {
         self.load_state().await
     }
 
-    /// Follows the topics of signals. Signals from before the first start are passed over.
+    /// Starts reading the signal topics. Signals from before the first start are skipped.
     async fn follow_signals(&mut self) -> Result<()> {
         let (own, debezium) =
             (signals_topic(&self.settings.scope), &self.settings.options.signal_topic);

@@ -96,7 +96,8 @@ impl Engine {
             && !(is_replaced && self.settings.handling == ChangeHandling::Fail))
     }
 
-    /// Brings the tables in line with the catalog and the offset. Returns true if any has changed.
+    /// Reconciles the tables with the catalog and the offset. Returns true if any table has
+    /// changed.
     pub(super) async fn adopt_tables(&mut self, is_changed: bool) -> Result<bool> {
         let is_current = |name, id| self.tables.get(name).is_some_and(|it| it.instance.id == id);
         let due = self.choices()?.into_iter().filter(|it| is_changed || !is_current(it.0, it.1.id));
@@ -226,7 +227,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Applies `table.change.handling.mode` (rule R7).
+    /// Applies `table.change.handling.mode` to a table whose capture instance was replaced (rule
+    /// R7).
     fn respond_to_loss(&mut self, table: &str, instance: &Instance) -> Result<()> {
         let reason = format!(
             "its capture instance was replaced by {}, which begins at LSN {}",

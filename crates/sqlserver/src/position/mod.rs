@@ -40,7 +40,7 @@ impl Lsn {
         format!("{:020x}", self.0)
     }
 
-    /// Returns Debezium's notation in `buffer`, without the cost of the formatting machinery.
+    /// Formats the LSN into `buffer` in Debezium's notation, without the cost of `std::fmt`.
     pub(crate) fn text(self, buffer: &mut [u8; 22]) -> &str {
         let mut rest = self.0;
         for (at, byte) in buffer.iter_mut().enumerate().rev() {
@@ -83,12 +83,13 @@ impl TryFrom<String> for Lsn {
     }
 }
 
-/// The place of a change row. Sorting, paging and resuming all use this order.
+/// The sort key of a change row. Sorting, paging and resuming all use this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct RowKey {
     /// The commit LSN.
     pub(crate) lsn: Lsn,
-    /// NULL in rows that were captured before KB 3030352. It sorts first.
+    /// The value of `__$command_id`. It is `None` in rows that were captured before KB 3030352, and
+    /// `None` sorts first.
     pub(crate) command: Option<i32>,
     pub(crate) seqval: Lsn,
     /// The change table's object id, which breaks a tie between tables.

@@ -27,7 +27,8 @@ pub(crate) const FIELDS: [&str; 13] = [
     "snapshot_progress",
 ];
 
-/// A row of `cdc.lsn_time_mapping`. A database that lacks it has another history.
+/// A row of `cdc.lsn_time_mapping` that identifies the database's history. A database that lacks
+/// the row has a different history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Anchor {
     pub(crate) lsn: Lsn,
@@ -48,7 +49,7 @@ pub(crate) enum Partial {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) table: String,
-    /// The position text and the generation of its first record.
+    /// The position text and the generation of the snapshot's first record.
     pub(crate) began: (String, Generation),
     /// The names and types of the columns that order the rows.
     pub(crate) order: String,
@@ -60,13 +61,15 @@ pub(crate) struct Reading {
 /// The point from which a restart continues.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Offset {
-    /// Transactions up to this commit LSN are delivered, apart from what `partial` leaves.
+    /// The commit LSN up to which transactions are delivered. If `partial` is set, the transaction
+    /// at this LSN is only partly delivered.
     pub(crate) lsn: Lsn,
     /// Debezium's `change_lsn` and `event_serial_no` of the last event at `lsn`.
     pub(crate) change: Option<(Lsn, u64)>,
     pub(crate) partial: Option<Partial>,
     pub(crate) anchor: Option<Anchor>,
-    /// `None` until the tables are stored in the state topic.
+    /// The records of the state topic that belong to this offset. `None` until the tables are
+    /// stored there.
     pub(crate) state: Option<Mark>,
     /// Whether the tables still need their first snapshots to be queued.
     pub(crate) is_first: bool,
@@ -74,7 +77,8 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
-    /// Returns `None` for an offset from which a connector starts over.
+    /// Parses a stored offset. Returns `None` if it is empty or from an unfinished Debezium
+    /// snapshot, so that the connector starts over.
     pub(crate) fn read(stored: &SourceOffset) -> Result<Option<Self>, String> {
         let flag = |key: &str| stored.0.get(key).map(|it| it == true || it == "true");
         let is_in_snapshot =
@@ -129,7 +133,8 @@ impl Offset {
         (self.lsn, self.partial) = (lsn, None);
     }
 
-    /// Moves back before a transaction of which some events are counted as delivered.
+    /// Moves back to before a partly delivered transaction, so that the whole transaction is
+    /// delivered again.
     pub(crate) fn reopen(&mut self) {
         if let Some(Partial::After(..)) = self.partial {
             self.pass(self.lsn.previous());

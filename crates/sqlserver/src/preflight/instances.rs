@@ -11,11 +11,11 @@ use crate::server::Catalog;
 /// The relation of a capture instance to what has been delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Continuity {
-    /// It has every undelivered change of the table.
+    /// The instance has every undelivered change of the table.
     Complete,
     /// The table was not captured before.
     New,
-    /// It replaced another instance too late, or its table replaced another table.
+    /// The instance replaced another instance too late, or its table replaced another table.
     Replaced,
     /// Cleanup has passed the position.
     Cleaned,
@@ -50,8 +50,8 @@ pub(crate) fn next_switch(catalog: &Catalog, first: Lsn) -> Option<Lsn> {
     starts.filter(|start| *start > first).min().map(Lsn::previous)
 }
 
-/// Finds a cleaned table without the stored state: its instance is older than the offset, but begins
-/// after it.
+/// Returns an error if cleanup has removed unread changes of a table, judging without the stored
+/// state: the table's instance is older than the offset, but begins after the offset.
 pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
     let time = offset.anchor.filter(|_| !offset.is_first)?.time;
     catalog.tables().find_map(|(name, instances)| {

@@ -50,7 +50,8 @@ impl Session {
         instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
     }
 
-    /// Gives an offset the row of its commit, if it has none and the row exists.
+    /// Sets the offset's anchor to the `cdc.lsn_time_mapping` row of its commit, if the offset has
+    /// no anchor and the row exists.
     pub(crate) async fn anchor(&mut self, offset: &mut Offset) -> Result<()> {
         if offset.anchor.is_none() {
             let next = history::commits(&mut self.connection, offset.lsn, 1).await?.pop();
@@ -60,7 +61,7 @@ impl Session {
     }
 }
 
-/// Returns `None` if the connector starts over.
+/// Validates and parses the stored offset. Returns `None` if the connector starts over.
 pub(crate) fn stored_offset(
     settings: &Settings,
     stored: Option<&SourceOffset>,
@@ -71,7 +72,8 @@ pub(crate) fn stored_offset(
     })
 }
 
-/// Debezium's consumers expect its keys and values, so its offset requires its formats (rule R6).
+/// Rejects a Debezium offset unless Debezium's formats are configured, because the existing
+/// consumers expect them (rule R6).
 fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
     let is_debeziums =
         offset.0.contains_key("event_serial_no") && !offset.0.contains_key("version");

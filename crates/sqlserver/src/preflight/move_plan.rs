@@ -40,7 +40,7 @@ pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<
     }
 }
 
-/// An offset that cannot be read is no reason against a better one.
+/// Parses the stored offset. An unreadable one counts as absent, so that it can be replaced.
 fn read(stored: Option<&SourceOffset>) -> Option<Offset> {
     Offset::read(stored?).ok()?
 }
@@ -142,7 +142,7 @@ pub(crate) async fn plan(
     Ok(plan)
 }
 
-/// Counts the change rows that a move to `to` passes.
+/// Counts the change rows that a move to `to` skips.
 async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<RecordCount> {
     let (mut count, mut is_exact) = (0, from.partial.is_none());
     if to < from.first_unread() {

@@ -61,7 +61,8 @@ pub(super) async fn warning(
     Ok(applies.then(|| advice(what.to_owned(), reason, database, reveal(database))))
 }
 
-/// The catalog's row count is approximate, so only a large difference counts.
+/// Returns true if the user sees clearly fewer rows than are stored. The catalog's row count is
+/// approximate, so only a large difference counts.
 fn lacks_rows(visible: u64, stored: u64) -> bool {
     stored.saturating_sub(visible) >= (stored / 10).max(10)
 }

@@ -42,7 +42,8 @@ impl<'a> Image<'a> {
         required.any(|(index, _)| matches!(self.value(index), Err(Cell::Null)))
     }
 
-    /// Returns the value, or the cell that replaces a NULL (Microsoft: `cdc.<capture_instance>_CT`).
+    /// Returns a column's value or, as the error, the cell that a NULL stands for (see Microsoft's
+    /// page on `cdc.<capture_instance>_CT`).
     fn value(&self, index: usize) -> Result<&'a ColumnData<'static>, Cell<'static>> {
         let present =
             |values: &'a [ColumnData<'static>]| values.get(index).filter(|it| !is_null(it));
@@ -69,7 +70,8 @@ impl<'a> Image<'a> {
     }
 }
 
-/// The mask's last byte has the first eight columns.
+/// Returns true if the update mask includes the column. The mask's last byte holds the first eight
+/// columns.
 fn is_changed(mask: &[u8], column: &Column) -> bool {
     let bit = column.ordinal.saturating_sub(1);
     mask.iter().rev().nth(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1)

@@ -24,7 +24,7 @@ impl TableName {
         format!("{}.{}", self.schema, self.table)
     }
 
-    /// Returns the name in descriptions, streams and the stored state.
+    /// Returns the name that is used in table descriptions, streams and the stored state.
     pub(crate) fn qualified(&self) -> String {
         qualified_name(&self.schema, &self.table)
     }
@@ -33,7 +33,7 @@ impl TableName {
 /// Tables, each with whether it has a capture instance.
 pub(crate) type UserTables = [(TableName, bool)];
 
-/// A row of `cdc.change_tables`. A table has at most two.
+/// A capture instance: a row of `cdc.change_tables`. A table has at most two.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Instance {
     /// The object id of the change table.
@@ -41,12 +41,12 @@ pub(crate) struct Instance {
     /// The object id of the source table.
     pub(crate) source: i32,
     pub(crate) name: String,
-    /// The low bound of its changes. Cleanup raises it before it deletes rows.
+    /// The low bound of the instance's changes. CDC cleanup raises it before deleting rows.
     pub(crate) start: Lsn,
-    /// The time of its creation on the server's clock, in microseconds.
+    /// The instance's creation time on the server's clock, in microseconds.
     pub(crate) created: i64,
     pub(crate) role: Option<String>,
-    /// `None` if the user has no permission on the table.
+    /// The name of the source table. `None` if the user has no permission on the table.
     pub(crate) table: Option<TableName>,
     /// The times at which the source table and the change table were last altered.
     pub(crate) modified: [Option<i64>; 2],
@@ -65,9 +65,10 @@ pub(crate) struct Column {
     /// The name and the type in the source table. `None` after the column was dropped.
     pub(crate) source: Option<(String, SqlType)>,
     pub(crate) is_nullable: bool,
-    /// The column's bit in the update mask, from 1.
+    /// The column's bit number in the update mask, starting at 1.
     pub(crate) ordinal: usize,
-    /// Whether dynamic data masking applies to it, unless the user has `UNMASK` on the database.
+    /// Whether the column has dynamic data masking, which applies unless the user has `UNMASK` on
+    /// the database.
     pub(crate) is_masked: bool,
 }
 
@@ -85,13 +86,14 @@ impl SortColumn<'_> {
     }
 }
 
-/// The columns of a capture instance, without computed ones, which are always NULL there.
+/// The columns of a capture instance, without computed columns, which are always NULL in a change
+/// table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) columns: Vec<Column>,
     /// The indexes of the primary key's columns, or of a unique index without NULLs.
     pub(crate) key: Vec<usize>,
-    /// The key's columns that its index sorts in the opposite direction to the first.
+    /// The key columns that the key's index sorts in the opposite direction to its first column.
     pub(crate) reversed: Vec<usize>,
     /// The source table's columns that the instance lacks.
     pub(crate) missing: Vec<String>,

@@ -8,7 +8,8 @@ use tiberius::ColumnData;
 use tiberius::time::{DateTime2, Time};
 
 const SECONDS_PER_DAY: i64 = 86_400;
-/// The days from 1970 to SQL Server's two epochs. jiff cannot add the 9,999 years from the first.
+/// The days from 1970 to the year 1, one of SQL Server's two epochs (1900 is the other). Times are
+/// computed from 1970, because jiff cannot add 9,999 years to the year 1.
 const YEAR_1: i64 = -719_162;
 const YEAR_1900: i64 = -25_567;
 const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
@@ -22,7 +23,8 @@ pub(crate) enum Style {
     Iso,
 }
 
-/// Returns a value's text, or `None` if it is NULL or out of range. It may use `out`.
+/// Returns a value's text, or `None` if the value is NULL or out of range. The text may be stored
+/// in `out`.
 pub(crate) fn text<'a>(
     value: &'a ColumnData<'_>,
     style: Style,
@@ -136,7 +138,8 @@ pub(crate) fn clock_micros(value: &ColumnData<'_>) -> Option<i64> {
     i64::try_from(civil(value)?.0.duration_since(YEAR_1970).as_micros()).ok()
 }
 
-/// Returns the same for a `datetimeoffset`, and its offset in seconds.
+/// Returns the local time of a `datetimeoffset` in microseconds since 1970, and its UTC offset in
+/// seconds.
 pub(crate) fn offset_clock(value: &ColumnData<'_>) -> Option<(i64, i32)> {
     Some((clock_micros(value)?, i32::try_from(civil(value)?.2? * 60).ok()?))
 }
@@ -174,7 +177,7 @@ pub(crate) const fn is_null(value: &ColumnData<'_>) -> bool {
     )
 }
 
-/// Returns the memory that the values of a row take.
+/// Returns the memory size of a row's values, in bytes.
 pub(crate) fn size(values: &[ColumnData<'_>]) -> usize {
     let on_heap = |value: &ColumnData<'_>| match value {
         ColumnData::String(Some(text)) => text.len() + 16,

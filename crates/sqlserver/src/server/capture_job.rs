@@ -5,7 +5,8 @@ use super::{Connection, Database, Fields, sql};
 use crate::error::Result;
 use crate::settings::Settings;
 
-/// The job adds a row to `cdc.lsn_time_mapping` about every five minutes in an idle database.
+/// The age in seconds after which the newest row of `cdc.lsn_time_mapping` indicates a stopped job.
+/// The job adds a row about every five minutes in an idle database.
 const IDLE_ROW_SECONDS: i64 = 900;
 
 /// The state of the capture job.

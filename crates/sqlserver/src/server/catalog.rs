@@ -18,7 +18,7 @@ pub(crate) struct Database {
     pub(crate) name: String,
     pub(crate) has_cdc: bool,
     pub(crate) allows_snapshots: bool,
-    /// Whether it is read-only, as a secondary replica is.
+    /// Whether the database is read-only, as a secondary replica is.
     pub(crate) is_replica: bool,
     /// The login's user in this database.
     pub(crate) user: String,
@@ -64,17 +64,20 @@ pub(crate) async fn user_tables(
     Ok(connection.all(sql::TABLES).await?.iter().filter_map(table).collect())
 }
 
-/// The capture instances of a database. One whose low bound is not established yet is left out.
+/// The capture instances of a database. An instance whose low bound is not established yet is left
+/// out.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     pub(crate) instances: Vec<Instance>,
     /// The indexes of the instances of each table that the connector selects.
     selected: BTreeMap<String, Vec<usize>>,
-    /// The work tables that have an instance. One stays left out after the table that it rebuilds is dropped.
+    /// The work tables that have a capture instance. A work table stays excluded after the table
+    /// that it rebuilds is dropped.
     pub(crate) work_tables: BTreeSet<String>,
     layouts: HashMap<i32, Arc<Layout>>,
     denied: HashSet<i32>,
-    /// The columns of each instance that the connector delivers, but could only read masked.
+    /// For each capture instance, the delivered columns that the user can read only with data
+    /// masking.
     masked: HashMap<i32, Vec<String>>,
 }
 

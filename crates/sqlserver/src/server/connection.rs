@@ -20,7 +20,7 @@ use crate::position::Lsn;
 use crate::schema::{Values, clock_micros, size};
 use crate::settings::Login;
 
-/// The default of Microsoft's JDBC driver.
+/// The TDS packet size in bytes. This is the default of Microsoft's JDBC driver.
 const PACKET_BYTES: u32 = 8_000;
 
 /// The warning for a login that `encrypt=false` could not encrypt.
@@ -30,7 +30,7 @@ pub(crate) const NO_TLS: &str =
 /// A failed query.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// The server's error number. Without one, the connection cannot be used again.
+    /// The server's error number. If there is none, the connection cannot be used again.
     pub(crate) number: Option<u32>,
     pub(crate) message: String,
 }
@@ -71,7 +71,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// The task restarts, and its checks then name a missing permission or table with the remedy.
+/// Makes a failed query a transient error. The task restarts, and its startup checks then report
+/// any missing permission or table with a remedy.
 impl From<Failure> for ConnectorError {
     fn from(failure: Failure) -> Self {
         transient(format!("a query to SQL Server failed: {}", failure.message))
@@ -151,7 +152,7 @@ fn values(row: tiberius::Row) -> Values {
 pub(crate) struct Page {
     pub(crate) rows: Vec<Values>,
     pub(crate) bytes: usize,
-    /// Whether no row follows them.
+    /// Whether this is the last page.
     pub(crate) is_last: bool,
 }
 
@@ -200,12 +201,13 @@ impl Connection {
         Ok(page.rows.into_iter().map(Fields).collect())
     }
 
-    /// Returns the first row, which has no fields if there is none.
+    /// Runs a query and returns its first row, or a row without fields if the result is empty.
     pub(crate) async fn one(&mut self, query: impl Into<Query>) -> Result<Fields, Failure> {
         Ok(self.all(query).await?.into_iter().next().unwrap_or(Fields(Vec::new())))
     }
 
-    /// As [`Self::one`], but returns `None` if the server rejects the query.
+    /// Returns a query's first row as [`Self::one`] does, or `None` if the server rejects the
+    /// query.
     pub(crate) async fn if_allowed(&mut self, query: &str) -> Result<Option<Fields>, Failure> {
         match self.one(query).await {
             Err(failure) if failure.number.is_some() => Ok(None),
@@ -213,7 +215,8 @@ impl Connection {
         }
     }
 
-    /// Reads the whole answer to a query for `top` rows, so that the server holds no lock afterwards.
+    /// Runs a query for `top` rows, and keeps the rows that fit into `budget` bytes. The whole
+    /// result is read, so that the server holds no lock afterwards.
     pub(crate) async fn page(
         &mut self,
         query: Query,
@@ -272,7 +275,8 @@ async fn log_in_at(login: &Login, host: &str, port: u16) -> Result<Connection, E
     result
 }
 
-/// A rejected password is not retried, so that the account is not locked (rule R8).
+/// Converts a failed login to an error. A rejected password is not retried, so that the account is
+/// not locked (rule R8).
 fn refusal(login: &Login, error: Error) -> ConnectorError {
     let Login { host, port, database, user, .. } = login;
     let lacks_tls = matches!(&error, Error::Protocol(text) if text.contains("encryption level"));

@@ -12,7 +12,7 @@ use crate::settings::Settings;
 /// The server's clock. Commit times are stored without a zone.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    /// The time on that clock when it was read, in microseconds.
+    /// The server's local time when the clock was read, in microseconds.
     pub(crate) now: i64,
     zone: TimeZone,
 }

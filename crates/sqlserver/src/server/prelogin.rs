@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A PRELOGIN packet (MS-TDS 2.2.6.5) with a version, and the wish to encrypt only the login.
+/// A PRELOGIN packet (MS-TDS 2.2.6.5) with a version and a request to encrypt only the login.
 const REQUEST: [u8; 26] =
     [0x12, 1, 0, 26, 0, 0, 1, 0, 0, 0, 11, 0, 6, 1, 0, 17, 0, 1, 0xFF, 9, 0, 0, 0, 0, 0, 0];
 
@@ -23,7 +23,8 @@ pub(super) async fn lacks_tls(mut socket: TcpStream) -> std::io::Result<bool> {
     Ok(encryption(&answer) == Some(ENCRYPT_NOT_SUP))
 }
 
-/// Each option has a token, and the offset and the length of its value.
+/// Returns the encryption option of a PRELOGIN response. Each option has a token, and the offset
+/// and length of its value.
 fn encryption(answer: &[u8]) -> Option<u8> {
     let mut options = answer.as_chunks::<5>().0.iter().take_while(|it| it[0] != OPTIONS_END);
     let [_, high, low, ..] = options.find(|option| option[0] == OPTION_ENCRYPTION)?;

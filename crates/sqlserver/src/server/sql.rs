@@ -19,31 +19,34 @@ impl<T: Into<String>> From<T> for Query {
     }
 }
 
-/// A lower TEXTSIZE would truncate large values. In a deadlock, the application wins (rule R8).
+/// Session settings. A lower TEXTSIZE would truncate large values. The low deadlock priority lets
+/// the application win a deadlock (rule R8).
 pub(super) const SESSION: &str = "SET TEXTSIZE 2147483647; SET DEADLOCK_PRIORITY LOW; \
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
 
-/// Debezium, `snapshot.lock.timeout.ms`. Only snapshots have it, because a poll must wait for the scan
-/// of a large transaction.
+/// Sets a lock timeout, like Debezium's `snapshot.lock.timeout.ms`. Only snapshots use it, because
+/// a poll must wait for the scan of a large transaction.
 pub(crate) const LOCK_TIMEOUT: &str = "SET LOCK_TIMEOUT 10000";
 
-/// Debezium, `snapshot.isolation.mode=snapshot`.
+/// Selects snapshot isolation, like Debezium's `snapshot.isolation.mode=snapshot`.
 pub(crate) const SNAPSHOT_ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL SNAPSHOT";
 
-/// Estuary, `open`.
+/// Queries the database's name, CDC and snapshot isolation states, updateability and current user.
+/// Based on Estuary's `open`.
 pub(super) const DATABASE: &str = "SELECT name, is_cdc_enabled, snapshot_isolation_state, \
     CAST(DATABASEPROPERTYEX(name, 'Updateability') AS nvarchar(128)), USER_NAME() \
     FROM sys.databases WHERE name = DB_NAME()";
 
-/// Debezium, `getCurrentTimestamp`.
+/// Queries the server's time and UTC offset. Based on Debezium's `getCurrentTimestamp`.
 pub(super) const CLOCK: &str = "SELECT SYSDATETIMEOFFSET()";
 
-/// Estuary, `cdcGetMaxLSN`.
+/// Queries the lowest and highest captured LSN. Based on Estuary's `cdcGetMaxLSN`.
 pub(super) const BOUNDS: &str = "SELECT MIN(start_lsn), MAX(start_lsn) FROM cdc.lsn_time_mapping";
 
-/// Estuary, `cdcListCaptureInstances` and `cdcGetDDLHistory`. An inner join would hide the tables on
-/// which the user has no permission. Microsoft's page on `cdc.change_tables` has `has_drop_pending`,
-/// and that on `HAS_PERMS_BY_NAME` the last column.
+/// Lists the capture instances. An inner join would hide the tables on which the user has no
+/// permission. Based on Estuary's `cdcListCaptureInstances` and `cdcGetDDLHistory`. See Microsoft's
+/// page on `cdc.change_tables` for `has_drop_pending`, and that on `HAS_PERMS_BY_NAME` for the last
+/// column.
 pub(super) const INSTANCES: &str = "SELECT ct.object_id, ct.source_object_id, ct.capture_instance, \
     ct.start_lsn, ct.create_date, ct.role_name, sch.name, tbl.name, tbl.modify_date, chg.modify_date, \
     (SELECT MAX(hist.ddl_lsn) FROM cdc.ddl_history AS hist WHERE hist.object_id = ct.object_id), \
@@ -54,17 +57,18 @@ pub(super) const INSTANCES: &str = "SELECT ct.object_id, ct.source_object_id, ct
     LEFT JOIN sys.tables AS chg ON chg.object_id = ct.object_id \
     WHERE ct.has_drop_pending IS NULL OR ct.has_drop_pending = 0 ORDER BY ct.object_id";
 
-/// Debezium, `GET_MIN_LSN`. The function returns zeros to a user without access.
+/// Tests access to each capture instance: the function returns zeros to a user without access.
+/// Based on Debezium's `GET_MIN_LSN`.
 pub(super) const ACCESS: &str =
     "SELECT object_id, sys.fn_cdc_get_min_lsn(capture_instance) FROM cdc.change_tables";
 
-/// Debezium, `GET_CAPTURED_COLUMNS`.
+/// Lists the columns of each capture instance. Based on Debezium's `GET_CAPTURED_COLUMNS`.
 pub(super) const CAPTURED_COLUMNS: &str = "SELECT object_id, column_name, column_id, column_ordinal \
     FROM cdc.captured_columns ORDER BY object_id, column_ordinal";
 
-/// Debezium, `GET_ALL_COLUMNS`, with the types, and for the change tables too. The last column is
-/// 1 for a mask without `UNMASK` on the column, which SQL Server 2022 can grant (Microsoft's pages on
-/// `sys.columns` and `HAS_PERMS_BY_NAME`).
+/// Lists the columns of source and change tables, with their types. Based on Debezium's
+/// `GET_ALL_COLUMNS`. The last column is 1 for a mask without `UNMASK` on the column, which SQL
+/// Server 2022 can grant (Microsoft's pages on `sys.columns` and `HAS_PERMS_BY_NAME`).
 pub(super) const COLUMNS: &str = "SELECT col.object_id, col.column_id, col.name, \
     TYPE_NAME(col.system_type_id), TYPE_NAME(col.user_type_id), col.max_length, col.precision, \
     col.scale, col.is_nullable, col.is_computed, col.collation_name, \
@@ -74,7 +78,8 @@ pub(super) const COLUMNS: &str = "SELECT col.object_id, col.column_id, col.name,
     WHERE col.object_id IN (SELECT object_id FROM cdc.change_tables \
     UNION SELECT source_object_id FROM cdc.change_tables) ORDER BY col.object_id, col.column_id";
 
-/// Estuary, `queryDiscoverSecondaryIndexes`, and Microsoft's page on `sys.index_columns`.
+/// Lists the key columns of the captured tables' enabled, unfiltered unique indexes. Based on
+/// Estuary's `queryDiscoverSecondaryIndexes` and Microsoft's page on `sys.index_columns`.
 pub(super) const KEYS: &str = "SELECT idx.object_id, idx.index_id, idx.is_primary_key, ic.column_id, \
     ic.is_descending_key FROM sys.indexes AS idx \
     JOIN sys.index_columns AS ic ON ic.object_id = idx.object_id AND ic.index_id = idx.index_id \
@@ -82,20 +87,23 @@ pub(super) const KEYS: &str = "SELECT idx.object_id, idx.index_id, idx.is_primar
     AND idx.object_id IN (SELECT source_object_id FROM cdc.change_tables) \
     ORDER BY idx.object_id, idx.index_id, ic.key_ordinal";
 
-/// Microsoft's page on `sys.tables`.
+/// Lists the user tables, and whether CDC tracks each. See Microsoft's page on `sys.tables`.
 pub(super) const TABLES: &str = "SELECT sch.name, tbl.name, tbl.is_tracked_by_cdc \
     FROM sys.tables AS tbl JOIN sys.schemas AS sch ON sch.schema_id = tbl.schema_id \
     WHERE tbl.is_ms_shipped = 0 ORDER BY sch.name, tbl.name";
 
-/// Estuary, `latestCDCLogScanSession`.
+/// Queries the end time of the last completed log scan. Based on Estuary's
+/// `latestCDCLogScanSession`.
 pub(super) const LAST_SCAN: &str = "SELECT TOP (1) end_time FROM sys.dm_cdc_log_scan_sessions \
     WHERE scan_phase = 'Done' ORDER BY session_id DESC";
 
-/// Microsoft's page on `sys.dm_cdc_log_scan_sessions`. Session 0 is the total of all others.
+/// Queries the state of the latest log scan. Session 0 is the total of all others (Microsoft's page
+/// on `sys.dm_cdc_log_scan_sessions`).
 pub(super) const CURRENT_SCAN: &str = "SELECT TOP (1) start_time, scan_phase, error_count \
     FROM sys.dm_cdc_log_scan_sessions WHERE session_id > 0 ORDER BY session_id DESC";
 
-/// Microsoft's page on `sys.security_predicates` names the permissions that reveal its rows.
+/// Checks the permissions needed to see security policies, as listed on Microsoft's page on
+/// `sys.security_predicates`.
 pub(crate) const SEES_POLICIES: &str = "SELECT \
     HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'VIEW DEFINITION'), \
     HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'ALTER ANY SECURITY POLICY')";
@@ -103,15 +111,15 @@ pub(crate) const SEES_POLICIES: &str = "SELECT \
 /// The name of a result column that, unless it is NULL, replaces the column before it.
 pub(super) const VARIANT_TEXT: &str = "__$variant_text";
 
-/// Debezium, `AGENT_STATUS_QUERY`.
+/// Queries whether SQL Server Agent is running. Based on Debezium's `AGENT_STATUS_QUERY`.
 pub(super) const AGENT: &str = "SELECT CASE WHEN dss.[status]=4 THEN 1 ELSE 0 END AS isRunning \
     FROM sys.dm_server_services dss WHERE dss.[servicename] LIKE N'SQL Server Agent (%'";
 
-/// Microsoft's page on `sys.dm_cdc_errors`.
+/// Queries the latest CDC error. See Microsoft's page on `sys.dm_cdc_errors`.
 pub(super) const LAST_ERROR: &str =
     "SELECT TOP (1) error_number, error_message FROM sys.dm_cdc_errors ORDER BY entry_time DESC";
 
-/// Microsoft's page on `sys.configurations`.
+/// Queries the `max text repl size` option. See Microsoft's page on `sys.configurations`.
 pub(crate) const TEXT_LIMIT: &str = "SELECT CAST(value_in_use AS int) FROM sys.configurations \
     WHERE name = 'max text repl size (B)'";
 
@@ -139,7 +147,8 @@ fn string(text: &str) -> ColumnData<'static> {
     ColumnData::String(Some(text.to_owned().into()))
 }
 
-/// Debezium, the inner query of `GET_NTH_TRANSACTION_LSN_FROM_LAST`.
+/// Returns a query for the first `rows` commits at or after `from`. Based on the inner query of
+/// Debezium's `GET_NTH_TRANSACTION_LSN_FROM_LAST`.
 pub(super) fn commits(from: Lsn, rows: usize) -> Query {
     let text = format!(
         "SELECT TOP ({rows}) start_lsn, tran_end_time FROM cdc.lsn_time_mapping \
@@ -148,14 +157,16 @@ pub(super) fn commits(from: Lsn, rows: usize) -> Query {
     Query { text, parameters: vec![binary(from)] }
 }
 
-/// Microsoft's page on `cdc.lsn_time_mapping`.
+/// Returns a query for the LSN of the last commit before `time`. See Microsoft's page on
+/// `cdc.lsn_time_mapping`.
 pub(crate) fn last_commit_before(time: &str) -> Query {
     let text = "SELECT MAX(start_lsn) FROM cdc.lsn_time_mapping \
                 WHERE tran_end_time < CONVERT(datetime, @P1, 121)";
     Query { text: text.to_owned(), parameters: vec![string(time)] }
 }
 
-/// Microsoft's pages on `sys.security_predicates` and `sys.security_policies`. Type 0 is a filter.
+/// Returns a query for a table's enabled row-level security filters (predicate type 0). See
+/// Microsoft's pages on `sys.security_predicates` and `sys.security_policies`.
 pub(crate) fn filter_policy(table: i32) -> Query {
     let text = "SELECT pol.name FROM sys.security_predicates AS pre \
                 JOIN sys.security_policies AS pol ON pol.object_id = pre.object_id \
@@ -163,19 +174,22 @@ pub(crate) fn filter_policy(table: i32) -> Query {
     Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
 }
 
-/// Microsoft's page on `sys.partitions`. Index 0 is a heap, and index 1 the clustered index.
+/// Returns a query for a table's row count in `sys.partitions`. Index 0 is a heap, and index 1 the
+/// clustered index (Microsoft's page on that view).
 pub(crate) fn stored_rows(table: i32) -> Query {
     let text =
         "SELECT SUM([rows]) FROM sys.partitions WHERE object_id = @P1 AND index_id IN (0, 1)";
     Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
 }
 
-/// Microsoft's page on table hints. This counts uncommitted rows, as [`stored_rows`] does.
+/// Returns a query that counts the rows visible to the user. Like [`stored_rows`], it includes
+/// uncommitted rows. See Microsoft's page on table hints.
 pub(crate) fn visible_rows(name: &TableName) -> Query {
     format!("SELECT COUNT_BIG(*) FROM {} WITH (READUNCOMMITTED)", table(name)).into()
 }
 
-/// Estuary, `cdcInstanceMaxLSNsQuery`.
+/// Returns a query for the highest LSN of each capture instance. Based on Estuary's
+/// `cdcInstanceMaxLSNsQuery`.
 pub(crate) fn newest_changes<'a>(instances: impl Iterator<Item = &'a str>) -> Query {
     let select = |(index, instance)| {
         let table = change_table(instance);
@@ -194,7 +208,8 @@ pub(crate) fn count_changes(instance: &str, after: Lsn, upper: Lsn) -> Query {
     Query { text, parameters: vec![binary(after), binary(upper)] }
 }
 
-/// The driver rounds `money` to a float and lacks some collations, so the server converts those.
+/// Returns the SQL expression that selects a column. The driver rounds `money` to a float and lacks
+/// some collations, so the server converts those values.
 fn expression(name: &str, sql_type: &SqlType) -> String {
     let name = quoted(name);
     let target = match sql_type.name.as_str() {
@@ -240,8 +255,9 @@ pub(crate) enum After {
     Row(RowKey),
 }
 
-/// Debezium, `buildGetAllChangesForTableQuery` in direct mode. Its condition lacks the command id by
-/// which it sorts, and so repeats rows (debezium/debezium#7728).
+/// Returns a query for the next rows of a change table. Based on Debezium's
+/// `buildGetAllChangesForTableQuery` in direct mode, whose condition lacks the command id by which
+/// it sorts, and so repeats rows (debezium/debezium#7728).
 pub(crate) fn changes(
     (instance, list): (&str, &str),
     (after, upper): (After, Lsn),
@@ -274,7 +290,8 @@ pub(crate) fn changes(
     Query { text, parameters }
 }
 
-/// Estuary, `buildScanQuery`. Without `rows` it reads the whole table, in any order.
+/// Returns a query for the next snapshot chunk. Without `rows` it reads the whole table, in any
+/// order. Based on Estuary's `buildScanQuery`.
 pub(crate) fn chunk(
     (name, list): (&TableName, &str),
     (order, frontier): (&[SortColumn<'_>], &[String]),
@@ -305,8 +322,9 @@ pub(crate) fn chunk(
     Query { text, parameters }
 }
 
-/// Gives a key value its column's type. As `nvarchar`, it could compare in another order than
-/// `ORDER BY` sorts (Estuary, commit 8a23eb0b5).
+/// Returns the SQL expression and the parameter for a key value, converted to its column's type. As
+/// `nvarchar`, the value could compare in another order than `ORDER BY` sorts (Estuary, commit
+/// 8a23eb0b5).
 fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnData<'static>) {
     let suffix = match (sql_type.name.as_str(), &sql_type.collation) {
         // The style makes the text independent of the login's language.

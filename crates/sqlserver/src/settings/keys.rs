@@ -130,7 +130,8 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.ssl.truststore": Path, Some(""), Low;
         /// Older name of driver.applicationIntent.
         "database.applicationIntent": Choice(INTENTS), Some(""), Low;
-        /// How long the server may be silent during a query before the task retries, in milliseconds. 0: one day.
+        /// Maximum time that the server may be silent during a query before the task retries, in
+        /// milliseconds. 0: one day.
         "database.query.timeout.ms": Int { min: 0, max: 86_400_000 }, Some("600000"), Low;
         /// The time zone of the server's clock, such as Europe/Berlin, in which commit times are stored.
         /// Empty: the server's present offset from UTC, which is wrong for a backlog across a clock change.

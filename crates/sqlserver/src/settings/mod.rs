@@ -21,10 +21,11 @@ pub(crate) use keys::definition;
 pub(crate) const TASK_DATABASES: &str = "task.databases";
 pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
 
-/// The number of table versions that each of several databases has in their common schema topic.
+/// The size of the range of table versions that each database gets when several databases share one
+/// schema topic.
 pub(crate) const VERSIONS: u32 = 10_000;
 
-/// When tables are read without a request.
+/// The occasions on which tables are read without a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotMode {
     Initial,
@@ -165,7 +166,8 @@ impl Settings {
         format!("{}.{table}", self.login.database)
     }
 
-    /// Makes the advice to start over read the tables, which `snapshot.mode=no_data` would not.
+    /// With `snapshot.mode=no_data`, extends a remedy that advises starting over: the mode must
+    /// first be set to `initial`, or no table would be read.
     pub(crate) fn advised(&self, error: ConnectorError) -> ConnectorError {
         if self.snapshot != SnapshotMode::NoData {
             return error;
@@ -185,7 +187,8 @@ pub(crate) fn database(config: &Config) -> &str {
     databases(config).first().copied().unwrap_or_default()
 }
 
-/// Each database has its own side topics, which keep their names when another database is added.
+/// Returns the name prefix of a database's side topics. Each database has its own, so that the
+/// names stay the same when another database is added.
 fn scope(config: &Config, database: &str) -> String {
     let prefix = config.text("topic.prefix");
     if !shared::is_per_table(config) {
@@ -214,7 +217,7 @@ fn version_base(database: &str) -> u32 {
     (hash(database) % 200_000 + 1) * VERSIONS
 }
 
-/// FNV-1a, because stored values depend on it.
+/// Returns the FNV-1a hash. The algorithm must not change, because stored values depend on it.
 pub(crate) fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }

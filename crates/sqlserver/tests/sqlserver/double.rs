@@ -12,7 +12,8 @@ use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
 const PASSWORD: &str = "Double-password-1";
 
-/// The double ends when this process closes its standard input.
+/// The simulated SQL Server's port and process. The process ends when the tests close its standard
+/// input.
 static DOUBLE: LazyLock<(u16, Child)> = LazyLock::new(|| {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/sqlserver/serve.py");
     let mut command = Command::new("python3");

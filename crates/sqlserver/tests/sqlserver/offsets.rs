@@ -98,7 +98,7 @@ fn envelope(record: &SourceRecord) -> Value {
     serde_json::from_slice(record.value.as_ref().unwrap()).unwrap()
 }
 
-/// Returns everything of the records that must be the same in every run.
+/// Returns the parts of the records that must be the same in every run.
 fn contents(records: &[SourceRecord]) -> Vec<Value> {
     let content = |record| {
         let value = envelope(record);

@@ -17,36 +17,37 @@ use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_
 use crate::suspect::{Observation, Suspect};
 use crate::{Cause, Database, Error, Listed, TableReport};
 
-/// Ranges shrink or grow so that their statements take about this long.
+/// Target duration of a statement. Key ranges shrink or grow to meet it.
 const STATEMENT_TIME: Duration = Duration::from_millis(500);
 const FIRST_CHUNK_ROWS: u64 = 1_000;
 const MIN_CHUNK_ROWS: u64 = 10;
 /// The number of times that a range is planned again because rows were inserted into it.
 const MAX_REPLANS: u32 = 8;
 
-/// The rows that one scan of a table without a key may return.
+/// The maximum number of rows that one scan of a table without a key may return.
 const SCAN_ROWS: u64 = 200_000;
 
-/// The scan pauses for a recheck when the suspects have this many columns in total.
+/// The limit on the total number of columns of all suspects (keys whose rows differ so far). At
+/// this limit the scan pauses for a recheck.
 const MAX_SUSPECT_CELLS: usize = 1_000_000;
-/// The memory of a suspect apart from its columns, in columns.
+/// Fixed memory overhead of a key that awaits a recheck, expressed as a number of columns.
 const SUSPECT_OVERHEAD: usize = 16;
-/// The scan of a table ends once this many of its keys have been reported.
+/// Number of reported keys at which the scan of a table ends.
 const MAX_REPORTED_KEYS: usize = 10_000;
 
-/// The pause between two looks for a table or column that the target lacks.
+/// The pause between two checks for a table or column that the target lacks.
 const CATALOG_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The settings of a comparison.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The most rows of one checksum.
+    /// Maximum number of rows covered by one checksum.
     pub chunk_rows: u64,
-    /// The time for which a difference must last.
+    /// The time for which a difference must last before it is reported.
     pub recheck: Duration,
-    /// The limit on each statement.
+    /// The timeout of each statement.
     pub statement_timeout: Duration,
-    /// The most keys in the report of each table.
+    /// The maximum number of keys listed in each table's report.
     pub max_keys: usize,
     /// The sink's `table.name.format`.
     pub table_format: Option<String>,
@@ -104,11 +105,12 @@ pub async fn compare(
     Ok(run.reports)
 }
 
-/// A table that is being scanned, or has suspects.
+/// A table that is being scanned, or that has differing keys left to recheck.
 struct Open {
     pair: Rc<Pair>,
     suspects: HashMap<Key, Suspect>,
-    /// The keys with a verdict. Ranges can overlap on one side, and find a key again.
+    /// The keys that already have a verdict. Ranges can overlap on one side, so a scan can find a
+    /// key again.
     reported: HashSet<Key>,
 }
 
@@ -118,12 +120,13 @@ struct Comparison<'a> {
     progress: &'a mut dyn FnMut(&str),
     began: Instant,
     reports: Vec<TableReport>,
-    /// By position in `reports`.
+    /// The tables that are being scanned or have suspects, by their index in `reports`.
     open: BTreeMap<usize, Open>,
 }
 
 impl Comparison<'_> {
-    /// Notes a table's failure. A broken connection ends the whole comparison.
+    /// Records a table's failure in its report. A broken connection is returned as an error, which
+    /// ends the whole comparison.
     fn record(&mut self, at: usize, result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Err(error) if error.cause == Cause::Connection => return Err(error),
@@ -133,7 +136,9 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Matches a table with its copy. A table or column that the target lacks may be on its way.
+    /// Matches a table with its copy, or returns `None` if the target lacks the table. Waits for a
+    /// missing table or column until the recheck window has passed, because replication may still
+    /// create it.
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
         let name = &report.source;

@@ -11,11 +11,13 @@ use crate::{Difference, Error, Verdict};
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A recheck lasts at most this many windows, even if the target is still catching up.
+/// Maximum duration of a recheck, as a multiple of the recheck window. It applies even if the
+/// target is still catching up.
 const MAX_WINDOWS: u32 = 10;
 
 impl Comparison<'_> {
-    /// Reads every suspect again and drops those that are now equal. Returns what was observed.
+    /// Reads every suspect again and drops those that are now equal. Returns the observation for
+    /// each suspect.
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
         let (mut observed, mut failures) = (Vec::new(), Vec::new());
         for (at, Open { pair, suspects, .. }) in &mut self.open {
@@ -73,7 +75,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Gives every suspect its verdict. While the target `is_catching_up`, any of them may be lag.
+    /// Gives every suspect its verdict. If `is_catching_up` is true, all are unsettled, because any
+    /// difference may be replication lag.
     fn conclude(&mut self, now: Instant, is_catching_up: bool) {
         for (at, Open { pair, suspects, reported }) in &mut self.open {
             let (side, report) = (&pair.sides[0], &mut self.reports[*at]);

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use highwater_fuzz::entries;
 use libfuzzer_sys::fuzz_target;
 
-/// The entry that is fuzzed.
+/// The entry point selected by `HIGHWATER_FUZZ_ENTRY`.
 static RUN: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let name = std::env::var("HIGHWATER_FUZZ_ENTRY").expect("HIGHWATER_FUZZ_ENTRY names an entry");
     let entry = entries().into_iter().find(|entry| entry.name == name);

@@ -18,7 +18,7 @@ use crate::table_name::{list, quoted};
 /// The publication option that covers stored generated columns.
 pub(crate) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
-/// Why a table's replica identity cannot be published.
+/// The reason that a table's replica identity cannot be published.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Defect {
     Missing,

@@ -29,7 +29,7 @@ pub(crate) struct Capacity {
     pub(crate) slots: i64,
     /// The slots that exist.
     pub(crate) slots_used: i64,
-    /// Whether it is a standby.
+    /// Whether the server is a standby.
     pub(crate) in_recovery: bool,
     /// `hot_standby_feedback`.
     pub(crate) has_standby_feedback: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Capacity {
 pub(crate) struct Room {
     /// `max_wal_senders`.
     pub(crate) senders: i64,
-    /// Those in use.
+    /// The number of WAL senders in use.
     pub(crate) senders_used: i64,
 }
 
@@ -284,8 +284,8 @@ fn omitted_operations(publication: &Publication, skipped: Skipped) -> Vec<&str> 
     publication.omitted.iter().map(String::as_str).filter(|it| !is_skipped(it)).collect()
 }
 
-/// A column list that leaves out a column of the replica identity makes UPDATE and DELETE fail.
-/// With FULL, every list does.
+/// Rejects a column list that omits a replica identity column, because UPDATE and DELETE would
+/// fail. With `REPLICA IDENTITY FULL`, every column list has that effect.
 fn check_column_lists(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     let breaks = |table: &&Table| {
         let Some(listed) = table.published.as_ref().and_then(|it| it.columns.as_ref()) else {

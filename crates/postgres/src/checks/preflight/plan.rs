@@ -37,7 +37,8 @@ pub(crate) fn plan(
 ) -> Result<Plan, ConnectorError> {
     // A partition is published through the topmost captured table above it.
     let is_top = |table: &&Table| inventory.lineage(table).skip(1).all(|it| !it.is_captured);
-    // Without a key its partitions may have no replica identity, so it waits for the first one.
+    // The partitions of a table without a key may have no replica identity, so the table is not
+    // published until it has a partition.
     let parents: HashSet<u32> = inventory
         .tables
         .values()

@@ -1,4 +1,4 @@
-//! Plans and refusals without a server.
+//! Tests of publication plans and preflight errors, without a server.
 
 use std::collections::BTreeMap;
 
@@ -103,9 +103,9 @@ fn only_tables_that_are_added_need_an_identity() {
     let tables = [table(1, "a"), bare(2, "bare")];
     assert_eq!(plan_of(&[], &tables, None, true), Err(code::REPLICA_IDENTITY));
     assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), true), Ok(Plan::Keep));
-    // After the first start, such a table does not keep the others out.
+    // After the first start, such a table does not block the others.
     assert_eq!(plan_of(&[], &tables, Some(&[]), false), Ok(Plan::Add(vec![1])));
-    // All tables of the database count, captured or not, when all are published.
+    // A publication for all tables also covers the tables that are not captured.
     let pairs = [("publication.autocreate.mode", "all_tables"), ("table.include.list", "public.a")];
     assert_eq!(plan_of(&pairs, &tables, None, true), Err(code::REPLICA_IDENTITY));
 }

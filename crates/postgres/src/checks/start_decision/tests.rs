@@ -1,4 +1,4 @@
-//! One test a cell of rule P3's matrix.
+//! One test for each cell of the matrix in rule P3.
 
 use super::*;
 use crate::offset::Partial;

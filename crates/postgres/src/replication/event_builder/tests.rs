@@ -1,5 +1,5 @@
-//! The engine on simulated histories: crash anywhere, whatever was stored, and exactly the rest
-//! comes again.
+//! Tests the event builder on simulated histories. After any crash, exactly the records after the
+//! stored offset are produced again.
 
 use highwater_connector::{
     Generation, OtherKey, RecordKind, Routing, SourceOffset, TableDescription,
@@ -66,7 +66,8 @@ fn engine(offset: &StoredOffset) -> EventBuilder {
     engine_with(offset, Vec::new())
 }
 
-/// Table `t<n>` with an id and so many further columns; `t0` is not captured.
+/// Returns the Relation message of table `t<table>`, with an id and `width` more columns. `t0` is
+/// not captured.
 fn relation(table: u32, width: u32) -> Message {
     let column = |n: u32| RelationColumn {
         key: n == 0,
@@ -101,7 +102,7 @@ fn commit(commit: u64, end: u64) -> Message {
     Message::Commit { commit_lsn, end_lsn, commit_time: PgTime(0) }
 }
 
-/// What came out, in order.
+/// A comparable summary of an output record.
 #[derive(Clone, PartialEq, Debug)]
 enum Out {
     Event { topic: String, id: String, version: Option<u32>, count: Option<u64>, value: String },
@@ -261,7 +262,7 @@ fn idle_is_never_said_too_early() {
     engine.reached(Lsn(30)).unwrap();
     assert!(engine.idle(nothing).is_none(), "a record is not stored");
     assert_eq!(reached(engine.idle((Lsn(25), None))), (Lsn(30), None));
-    // A transaction without events of ours is covered by the same way.
+    // The idle position also covers a transaction without captured events.
     let _ = run(&mut engine, &[begin(40), commit(40, 45)]).unwrap();
     assert_eq!(reached(engine.idle((Lsn(30), None))), (Lsn(45), None));
 }
@@ -326,7 +327,7 @@ enum Step {
     Delete(u32),
     Rekey(u32),
     Truncate,
-    /// The table gets so many further columns, which its next row shows.
+    /// Sets a table's number of extra columns. Its next row reveals the change.
     Widen(u32, u32),
 }
 
@@ -352,8 +353,8 @@ fn commit_lsn(n: usize) -> u64 {
     100 + 10 * u64::try_from(n).unwrap()
 }
 
-/// What a server sends of a history from an LSN on: a shape comes before the first row that has
-/// it, in each session anew.
+/// Returns the messages that a server sends from `from` on. In each session, a Relation message
+/// precedes the first row that uses it.
 fn sent(history: &History, from: Lsn) -> Vec<Message> {
     let mut widths = [0_u32; 3];
     let mut told = [None; 3];
@@ -408,7 +409,7 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
 proptest! {
     #![proptest_config(highwater_testkit::config(1_000))]
 
-    /// The central property: whatever the history, wherever the crashes, whatever was stored.
+    /// The central property, for any history, any crash points and any stored offset.
     #[test]
     fn exactly_the_rest_comes_again(
         routing in prop_oneof![Just(trail()), Just(tables())],
@@ -436,7 +437,7 @@ proptest! {
             let expected: Vec<Out> =
                 events[least..].iter().take(got.len()).map(|record| shown(record)).collect();
             prop_assert_eq!(&got, &expected);
-            // The parts of an event are safe together, and come again together.
+            // An offset covers all parts of an event or none, so they are repeated together.
             least += got.len();
             while events.get(least).and_then(|next| next.hw.as_ref()).is_some_and(|hw| hw.part > 0) {
                 least -= 1;
@@ -448,7 +449,7 @@ proptest! {
                 from = StoredOffset { snapshot: from.snapshot, ..stored(&last.position.offset()) };
             }
         }
-        // In the end all of it arrives, and each description was written once.
+        // The final run delivers the rest, and each description was written once.
         let out = records(
             run(&mut engine_of(&routing, &from, descriptions.clone()), &sent(&history, from.lsn)).unwrap(),
         );
@@ -466,7 +467,7 @@ proptest! {
         prop_assert_eq!(descriptions, first);
     }
 
-    /// Record identities are unique, and their text sorts as the records come (rule P5).
+    /// Record identities are unique, and their text sorts in record order (rule P5).
     #[test]
     fn identities_are_in_order(
         routing in prop_oneof![Just(trail()), Just(tables())],

@@ -172,7 +172,7 @@ async fn a_table_without_a_key_is_read_exactly_between_two_changes() {
     request(&mut rig).await;
     let mut inserts = 0;
     while rig.count("t", "snapshot_end") == 0 {
-        // Commits that never pause could keep it from finding a gap.
+        // The inserts are limited, because the snapshot needs a pause between commits.
         if inserts < 200 {
             rig.sql("insert into t values (1)").await;
             inserts += 1;

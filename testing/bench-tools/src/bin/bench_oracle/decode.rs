@@ -1,5 +1,5 @@
-//! Statements into values: what one of them costs. The other side of the comparison is
-//! `testing/bench/Decode.java`, which is asked the same.
+//! Measures the cost of decoding redo SQL statements into values. `testing/bench/Decode.java`
+//! answers the same commands for the other side of the comparison.
 
 use std::error::Error;
 use std::hint::black_box;
@@ -21,10 +21,11 @@ use serde_json::Value;
 use crate::settings;
 use crate::table::{self, Row};
 
-/// Different statements, a third of each verb. They fit into the caches of a core no better than redo does.
+/// Number of distinct statements, a third each of INSERT, UPDATE and DELETE. Like real redo, they
+/// do not fit in a core's caches.
 const STATEMENTS: u64 = 30_000;
 
-/// Writes the statements, one a line.
+/// Writes the statements, one per line.
 pub(crate) fn write_statements(out: &mut impl Write) -> io::Result<()> {
     (0..STATEMENTS).try_for_each(|number| writeln!(out, "{}", statement(number).1))
 }
@@ -45,13 +46,14 @@ fn statement(number: u64) -> (Verb, String) {
             Verb::Delete
         }
     };
-    // Debezium's parser loses the last value of a WHERE clause where none is there.
+    // Without a semicolon, Debezium's parser loses the last value of a WHERE clause.
     sql.push(';');
     (verb, sql)
 }
 
-/// Answers each line of the input: `parse` reads every statement, `values` decodes both rows of each, with
-/// the nanoseconds of CPU that this thread had for it; `dump` prints the rows.
+/// Runs one command per input line. `parse` parses every statement, `values` decodes the before and
+/// after rows of each, and `dump` prints those rows. Each reply has the number of statements and
+/// the thread's CPU time in nanoseconds.
 pub(crate) fn answer(input: impl BufRead, out: &mut impl Write) -> Result<(), Box<dyn Error>> {
     let table = Arc::new(table::name());
     let changes: Vec<Change> = (0..STATEMENTS).map(|number| change(number, &table)).collect();
@@ -77,13 +79,13 @@ fn parse(changes: &[Change]) -> Result<Duration, highwater_oracle::statement::St
     Ok(cpu() - began)
 }
 
-/// What this thread has had.
+/// Returns the CPU time that this thread has used.
 fn cpu() -> Duration {
     let now = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or(0))
 }
 
-/// Decodes as the engine does when it makes a record.
+/// A decoder that does the same work as the engine does to build a record.
 struct Decoder {
     delivery: Delivery,
     layouts: Layouts,
@@ -106,7 +108,7 @@ impl Decoder {
         Ok(cpu() - began)
     }
 
-    /// Prints the rows of each change, before and after.
+    /// Prints the before and after rows of each change.
     fn dump(
         &mut self,
         changes: &[Change],

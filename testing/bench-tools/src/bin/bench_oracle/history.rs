@@ -1,4 +1,4 @@
-//! What clients did, as rows of redo.
+//! Generates synthetic workloads as redo rows.
 
 use std::io;
 use std::path::Path;
@@ -14,22 +14,22 @@ use crate::table::{self, OWNER, Row, TABLE};
 /// The object number of the table.
 pub(crate) const OBJECT: ObjectId = ObjectId { container: 0, number: 77_001 };
 
-/// The first SCN.
+/// The SCN at which a history starts.
 pub(crate) const FIRST_SCN: u64 = 1_000;
 
-/// Changes of an ordinary transaction.
+/// Number of changes in an ordinary transaction.
 const CHANGES: u64 = 10;
 
-/// Clients that work at the same time.
+/// Number of concurrent clients.
 const CLIENTS: u64 = 8;
 
-/// Microseconds of the first row since 1970.
+/// Timestamp of the first row, in microseconds since the Unix epoch.
 const BEGAN_US: i64 = 1_714_979_289_000_000;
 
-/// Microseconds between two rows.
+/// Interval between consecutive rows, in microseconds.
 const STEP_US: u64 = 25;
 
-/// Writes a history into a folder, and how many changes it commits.
+/// Writes a history into `folder` and returns the number of committed changes.
 pub(crate) fn write(folder: &Path, shape: &str, number: u64) -> io::Result<u64> {
     let mut history = History { file: RowFile::create(folder)?, scn: FIRST_SCN };
     let committed = match shape {
@@ -48,7 +48,7 @@ struct History {
 }
 
 impl History {
-    /// Transactions of ten changes by clients who take turns, so that several are open at any time.
+    /// Writes interleaved transactions of ten changes each, so that several are open at any time.
     fn oltp(&mut self, changes: u64) -> io::Result<u64> {
         let transactions = changes / CHANGES;
         for first in (0..transactions).step_by(CLIENTS as usize) {
@@ -66,7 +66,7 @@ impl History {
         Ok(transactions * CHANGES)
     }
 
-    /// One transaction that has all changes.
+    /// Writes a single transaction that contains all changes.
     fn large(&mut self, changes: u64) -> io::Result<u64> {
         self.put(Operation::Start, 0, None)?;
         (0..changes).try_for_each(|index| self.change(0, index))?;
@@ -74,9 +74,10 @@ impl History {
         Ok(changes)
     }
 
-    /// So many transactions that stay open, and between them four times as many that commit.
+    /// Writes `transactions` transactions that stay open and, between them, four times as many that
+    /// commit.
     fn open(&mut self, transactions: u64) -> io::Result<u64> {
-        /// Of so many transactions, one stays open.
+        /// One in this many transactions stays open.
         const ONE_IN: u64 = 5;
         let all = transactions * ONE_IN;
         for transaction in 0..all {
@@ -89,7 +90,7 @@ impl History {
         Ok((all - transactions) * CHANGES)
     }
 
-    /// Four inserts, four updates and two deletes of ten.
+    /// Writes one change. Every ten changes consist of four inserts, four updates and two deletes.
     fn change(&mut self, transaction: u64, index: u64) -> io::Result<()> {
         let row = Row { number: transaction * 1_000 + index, revision: transaction % 7 };
         let mut sql = String::with_capacity(800);

@@ -1,5 +1,6 @@
-//! What `make bench-oracle` runs: Highwater with an Oracle connector that reads redo out of a file, and what
-//! makes and reads that file. No Oracle takes part. Every other first argument is a command of `highwater`.
+//! The program behind `make bench-oracle`: Highwater with an Oracle connector that reads redo from
+//! a file, plus tools that write and read that file. No Oracle database is involved. Any other
+//! first argument is treated as a `highwater` command.
 //!
 //! ```text
 //! bench_oracle history FOLDER oltp|large|open NUMBER   writes a history
@@ -30,7 +31,7 @@ use highwater_worker::Plugin;
 
 use crate::session::{FileSession, Files};
 
-// The server's allocator.
+// Use the same allocator as the server.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs what is no command of the server.
+/// Runs a benchmark command. Returns `None` if the arguments are not one.
 fn run(arguments: &[&str]) -> Option<Result<(), Box<dyn Error>>> {
     Some(match arguments {
         ["history", folder, shape, number] => write(folder, shape, number),

@@ -1,4 +1,4 @@
-//! A row of redo as bytes, behind their length.
+//! A length-prefixed binary encoding of redo rows.
 
 use highwater_oracle::{
     ClientSession, Operation, RedoAddress, RedoPoint, RedoRow, RedoThread, Scn, TransactionKey, Xid,
@@ -7,7 +7,7 @@ use highwater_oracle::{
 use crate::history::OBJECT;
 use crate::table::{OWNER, TABLE};
 
-/// Adds a row. What all rows of a history have alike is left out.
+/// Appends an encoded row. Fields that are the same in all rows of a history are omitted.
 pub(crate) fn write(row: &RedoRow, bytes: &mut Vec<u8>) {
     let from = bytes.len();
     let number = |bytes: &mut Vec<u8>, number: u64| bytes.extend(number.to_le_bytes());
@@ -32,7 +32,7 @@ pub(crate) fn write(row: &RedoRow, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Reads a row, without its length.
+/// Decodes a row whose length prefix has been removed.
 pub(crate) fn read(mut bytes: &[u8]) -> Option<RedoRow> {
     let bytes = &mut bytes;
     let [scn, sequence, block, time_us] = [long(bytes)?, long(bytes)?, long(bytes)?, long(bytes)?];

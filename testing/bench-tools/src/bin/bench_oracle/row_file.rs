@@ -1,4 +1,4 @@
-//! Rows of redo in a file, and the logs that they are of in another.
+//! Stores redo rows in one file, and the list of their logs in another.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
@@ -10,28 +10,28 @@ use crate::history::FIRST_SCN;
 use crate::row_bytes;
 use highwater_oracle::RedoRow;
 
-/// Rows of one log.
+/// Number of rows per log.
 const LOG_ROWS: u64 = 20_000;
 
-/// Bytes that are read at once.
+/// Size of the file buffers, in bytes.
 const READ_BYTES: usize = 256 << 10;
 
-/// A log, or what is written of it.
+/// A redo log, which may still be incomplete.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log {
-    /// Its sequence.
+    /// The log's sequence number.
     pub(crate) sequence: u64,
-    /// Its first SCN.
+    /// The first SCN in the log.
     pub(crate) first: u64,
-    /// The first SCN behind it.
+    /// The first SCN of the next log, or 0 while this log is current.
     pub(crate) next: u64,
-    /// Where its rows begin in the file.
+    /// The file offset of the log's first row.
     pub(crate) offset: u64,
-    /// How many there are.
+    /// The number of rows in the log.
     pub(crate) rows: u64,
 }
 
-/// A file that is being written.
+/// A writer for the row file.
 pub(crate) struct RowFile {
     folder: PathBuf,
     file: BufWriter<File>,
@@ -41,7 +41,7 @@ pub(crate) struct RowFile {
 }
 
 impl RowFile {
-    /// An empty one.
+    /// Creates an empty row file in `folder`.
     pub(crate) fn create(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let file = BufWriter::with_capacity(READ_BYTES, File::create(folder.join("rows"))?);
@@ -55,12 +55,12 @@ impl RowFile {
         })
     }
 
-    /// Sequence of the log that is written.
+    /// Returns the sequence number of the current log.
     pub(crate) fn sequence(&self) -> u64 {
         self.logs.len() as u64
     }
 
-    /// Adds a row; the log may be full with it.
+    /// Appends a row, and switches logs if the current one is then full.
     pub(crate) fn put(&mut self, row: &RedoRow) -> io::Result<()> {
         self.bytes.clear();
         row_bytes::write(row, &mut self.bytes);
@@ -82,7 +82,8 @@ impl RowFile {
         self.logs.push(Log { sequence, first: next, next: 0, offset: self.written, rows: 0 });
     }
 
-    /// The last log is full, too: behind it only an empty one is written.
+    /// Switches logs once more, so that the current log is empty, then flushes the rows and writes
+    /// the list of logs.
     pub(crate) fn finish(mut self, last_scn: u64) -> io::Result<()> {
         self.switch(last_scn + 1);
         self.file.flush()?;
@@ -109,7 +110,7 @@ impl Log {
     }
 }
 
-/// The logs of a folder.
+/// Reads the list of logs in `folder`.
 pub(crate) fn logs(folder: &Path) -> io::Result<Vec<Log>> {
     let text = fs::read_to_string(folder.join("logs.json"))?;
     let logs: Vec<Value> = serde_json::from_str(&text)?;
@@ -117,7 +118,7 @@ pub(crate) fn logs(folder: &Path) -> io::Result<Vec<Log>> {
     logs.ok_or_else(|| io::Error::other("logs.json is not what was written"))
 }
 
-/// Reads the rows of a log.
+/// A reader for the rows of one log.
 pub(crate) struct LogRows {
     file: BufReader<File>,
     left: u64,
@@ -125,14 +126,14 @@ pub(crate) struct LogRows {
 }
 
 impl LogRows {
-    /// From its first row on.
+    /// Opens the row file at the log's first row.
     pub(crate) fn open(folder: &Path, log: &Log) -> io::Result<Self> {
         let mut file = BufReader::with_capacity(READ_BYTES, File::open(folder.join("rows"))?);
         file.seek(SeekFrom::Start(log.offset))?;
         Ok(Self { file, left: log.rows, bytes: Vec::new() })
     }
 
-    /// The next row; `None` behind the last.
+    /// Returns the next row, or `None` at the end of the log.
     pub(crate) fn next(&mut self) -> io::Result<Option<RedoRow>> {
         if self.left == 0 {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! A session with a database that is nothing but a file of rows.
+//! A database session backed only by a file of redo rows.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -15,7 +15,7 @@ use crate::history::OBJECT;
 use crate::row_file::{self, Log, LogRows};
 use crate::table;
 
-/// What the database says of itself.
+/// Returns the description of the simulated database.
 pub(crate) fn about() -> Database {
     Database {
         identity: Identity { dbid: 4_711, resetlogs: Scn(1) },
@@ -30,7 +30,7 @@ pub(crate) fn about() -> Database {
     }
 }
 
-/// Opens the folder that `cdc.database.url` names as `file:FOLDER`.
+/// A session factory that opens the directory given in `cdc.database.url` as `file:FOLDER`.
 pub(crate) struct Files;
 
 impl Sessions for Files {
@@ -48,22 +48,22 @@ impl Sessions for Files {
     }
 }
 
-/// See the module. All logs are archived but the last, which is empty.
+/// A session that reads a generated history. All logs are archived except the last, which is empty.
 pub(crate) struct FileSession {
     folder: PathBuf,
     logs: Vec<Log>,
-    /// Sequences of the logs that LogMiner was started with.
+    /// Sequence numbers of the logs that LogMiner was started with.
     started: Vec<u64>,
 }
 
 impl FileSession {
-    /// A session with a folder that a history was written into.
+    /// Opens the history in `folder`.
     pub(crate) fn open(folder: &Path) -> io::Result<Self> {
         let logs = row_file::logs(folder)?;
         Ok(Self { folder: folder.to_owned(), logs, started: Vec::new() })
     }
 
-    /// Reads all rows and does nothing with them. Says how many there are.
+    /// Reads and discards all rows, and returns their number.
     pub(crate) fn read_all(&mut self) -> Result<u64, SessionError> {
         self.started = self.logs.iter().map(|log| log.sequence).collect();
         let query = RowQuery {
@@ -105,7 +105,8 @@ fn told(error: impl ToString) -> SessionError {
     SessionError { ora: None, class: ErrorClass::Unknown, message: error.to_string() }
 }
 
-/// Whether a row is wanted: it lies above the mark of its thread, or from an SCN on where there is none.
+/// Returns true if the row is past its thread's mark or, without a mark, at or after the query's
+/// start SCN.
 fn is_wanted(row: &RedoRow, query: &RowQuery) -> bool {
     let Some(address) = row.at.address else { return false };
     match query.marks.first() {
@@ -143,7 +144,7 @@ impl Session for FileSession {
         Ok(())
     }
 
-    /// A log is read from its first row on, as LogMiner reads it.
+    /// Scans each log from its first row, as LogMiner does.
     fn rows(
         &mut self,
         query: &RowQuery,

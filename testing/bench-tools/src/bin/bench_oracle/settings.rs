@@ -1,4 +1,4 @@
-//! The settings of an engine of its own, without a server: the defaults.
+//! Default settings for an engine that runs without a server.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -9,7 +9,7 @@ use highwater_oracle::settings::{Settings, definition};
 
 use crate::session;
 
-/// What the connector's defaults mean for an engine.
+/// Returns the engine settings that result from the connector's defaults.
 pub(crate) fn engine(generation: Generation) -> Result<EngineSettings, Box<dyn Error>> {
     let given = [
         ("cdc.database.url", "file:"),

@@ -1,5 +1,5 @@
-//! The table that is changed, ten columns of the common types, and its changes as LogMiner writes them. What a
-//! row holds follows from its number and from how often it was changed.
+//! The benchmark table, which has ten columns of common types, and its changes as LogMiner SQL. A
+//! row's contents are derived from its number and its revision.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ pub(crate) const OWNER: &str = "SHOP";
 /// Name of the table.
 pub(crate) const TABLE: &str = "ORDERS";
 
-/// Name, type, length, precision, scale; whether it may be null.
+/// A column's name, type, length, precision, scale and nullability.
 type Column = (&'static str, &'static str, Option<u32>, Option<u32>, Option<i32>, bool);
 
 const COLUMNS: [Column; 10] = [
@@ -26,7 +26,7 @@ const COLUMNS: [Column; 10] = [
     ("TOKEN", "RAW", Some(8), None, None, false),
 ];
 
-/// Places of the columns that an UPDATE sets.
+/// Indexes of the columns that an UPDATE sets.
 const SET: [usize; 3] = [2, 5, 8];
 
 const STATES: [&str; 5] = ["NEW", "PAID", "PACKED", "SENT", "RETURNED"];
@@ -44,7 +44,7 @@ const NOTES: [&str; 7] = [
     "deliver with order 4711, which waits in the warehouse in the harbour",
 ];
 
-/// The table as the dictionary describes it.
+/// Returns the table's layout as the data dictionary would describe it.
 pub(crate) fn layout() -> TableLayout {
     let column = |(name, type_name, length, precision, scale, is_nullable): Column| ColumnLayout {
         name: name.to_owned(),
@@ -64,27 +64,28 @@ pub(crate) fn layout() -> TableLayout {
     }
 }
 
-/// The table.
+/// Returns the table's qualified name.
 pub(crate) fn name() -> TableName {
     TableName { pdb: None, owner: OWNER.to_owned(), table: TABLE.to_owned() }
 }
 
-/// A row after so many changes.
+/// One revision of a row.
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
-    /// Its key.
+    /// The row's primary key.
     pub(crate) number: u64,
-    /// How often it was changed.
+    /// The number of times that the row has been updated.
     pub(crate) revision: u64,
 }
 
 impl Row {
-    /// The same one change later.
+    /// Returns the row's next revision.
     pub(crate) const fn next(self) -> Self {
         Self { revision: self.revision + 1, ..self }
     }
 
-    /// Some number for a column, the same whenever it is asked for.
+    /// Returns a deterministic pseudo-random number less than `below` for the column at index
+    /// `place`.
     fn draw(self, place: usize, below: u64) -> u64 {
         let revision = if SET.contains(&place) { self.revision } else { 0 };
         mixed(self.number ^ (place as u64) << 48 ^ revision << 56) % below
@@ -109,11 +110,11 @@ impl Row {
             }
             _ => write!(sql, "HEXTORAW('{:016x}')", draw(u64::MAX)),
         };
-        // A string takes whatever is written.
+        // Writing to a `String` cannot fail.
         let _ = written;
     }
 
-    /// The INSERT of the row.
+    /// Appends the row's INSERT statement to `sql`.
     pub(crate) fn insert(self, sql: &mut String) {
         sql.push_str("insert into ");
         push_table(sql);
@@ -129,7 +130,7 @@ impl Row {
         sql.push(')');
     }
 
-    /// The UPDATE that makes it the next one. All columns are logged.
+    /// Appends the UPDATE statement that produces the next revision. All columns are logged.
     pub(crate) fn update(self, sql: &mut String) {
         sql.push_str("update ");
         push_table(sql);
@@ -142,7 +143,7 @@ impl Row {
         self.condition(sql);
     }
 
-    /// The DELETE of the row.
+    /// Appends the row's DELETE statement to `sql`.
     pub(crate) fn delete(self, sql: &mut String) {
         sql.push_str("delete from ");
         push_table(sql);
@@ -178,7 +179,7 @@ fn push_column(place: usize, sql: &mut String) {
     sql.push('"');
 }
 
-/// Numbers that look like chance (SplitMix64).
+/// Hashes a seed to a pseudo-random number (SplitMix64).
 const fn mixed(seed: u64) -> u64 {
     let seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let seed = (seed ^ seed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -186,7 +187,7 @@ const fn mixed(seed: u64) -> u64 {
     seed ^ seed >> 31
 }
 
-/// Seconds of a calendar whose months all have 28 days.
+/// A time in seconds, in a simplified calendar whose months all have 28 days.
 struct Moment(u64);
 
 impl std::fmt::Display for Moment {

@@ -1,4 +1,5 @@
-//! The least that a server can do: write bytes that are framed already, to one socket after the other, on every core.
+//! A baseline server that does the minimum work: on every core, it writes prebuilt frames to one
+//! socket after another.
 
 use std::io::{BufRead, BufReader, Write, stdin};
 use std::net::{TcpListener, TcpStream};
@@ -10,7 +11,8 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
 use crate::Outcome;
 
-/// Says its address, takes `clients`, waits for a line, and sends each `messages` of `bytes` within `seconds`.
+/// Prints its address, accepts `clients` connections and waits for a line of input. Then sends each
+/// client `messages` messages of `bytes` bytes, spread over `seconds`.
 #[derive(clap::Args)]
 pub(crate) struct Loop {
     clients: usize,
@@ -29,7 +31,7 @@ impl Loop {
         let share = self.clients.div_ceil(available_parallelism()?.get());
         std::thread::scope(|threads| {
             for sockets in sockets.chunks(share) {
-                // Clients that are cut off say so.
+                // The result is ignored, because a disconnected client reports the failure itself.
                 threads.spawn(|| self.send(sockets, &usual, &last));
             }
         });

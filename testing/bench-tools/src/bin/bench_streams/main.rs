@@ -1,4 +1,4 @@
-//! What `make bench-streams` runs beside the server.
+//! The helper processes that `make bench-streams` runs alongside the server.
 
 #![allow(clippy::print_stdout, reason = "what a program of the bench says")]
 

@@ -1,4 +1,4 @@
-//! Clients that cost next to nothing: of each message they look at the first row's time and the last row's id.
+//! Lightweight clients that read only the first row's time and the last row's ID from each message.
 
 use std::io::stdin;
 
@@ -9,18 +9,19 @@ use tokio::task::JoinSet;
 
 use crate::{Outcome, now_us};
 
-/// Bytes of a message that are looked at, at its beginning and at its end.
+/// Number of bytes inspected at the start of a message. `TAIL` is the number at its end.
 const HEAD: usize = 512;
 const TAIL: usize = 24;
 
-/// Connects, says so, reads up to row `last`, says what it measured, and stays until its input ends.
+/// Connects the clients and reports that, reads up to row `last`, prints the measurements, and
+/// waits for standard input.
 #[derive(clap::Args)]
 pub(crate) struct Clients {
     address: String,
     path: String,
     count: usize,
     last: i64,
-    /// Further ones that read nothing.
+    /// Number of additional clients that connect but never read.
     asleep: usize,
 }
 
@@ -30,7 +31,8 @@ type Socket = BufReader<TcpStream>;
 struct Arrival {
     rows: i64,
     bytes: usize,
-    /// Of its oldest row; not known behind the description of the table.
+    /// The latency of the message's oldest row. `None` if the message begins with the table's
+    /// description.
     latency_us: Option<i64>,
 }
 
@@ -81,7 +83,7 @@ async fn read(mut socket: Socket, last: i64) -> Outcome<(Socket, Vec<Arrival>)> 
     Ok((socket, arrivals))
 }
 
-/// The length of the next frame, and both its ends.
+/// Reads the next frame and returns its length, first bytes and last bytes.
 async fn frame(socket: &mut Socket) -> Outcome<(usize, Vec<u8>, Vec<u8>)> {
     let length = match socket.read_u16().await? & 0x7f {
         126 => socket.read_u16().await?.into(),
@@ -104,7 +106,7 @@ fn number(text: &[u8], name: &str) -> Option<i64> {
     str::from_utf8(text).ok()?.rsplit_once(name)?.1.split_once([',', '}'])?.0.parse().ok()
 }
 
-/// Each row counts as late as the oldest of its message.
+/// Prints the measurements. Each row is assigned the latency of the oldest row in its message.
 fn report(mut arrivals: Vec<Arrival>) {
     let (ended, messages) = (now_us(), arrivals.len());
     let bytes: usize = arrivals.iter().map(|it| it.bytes).sum();

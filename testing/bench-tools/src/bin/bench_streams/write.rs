@@ -1,4 +1,4 @@
-//! Writes the trail `bench` as a connector does.
+//! Writes the trail `bench` as a connector would.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{Outcome, now_us};
 
-/// Rows from 1 on, each a transaction, whose values in the log have `bytes`; `rate` a second, or 0 for all at once.
+/// Writes `count` rows with ids from 1, one per transaction, each with a value of `bytes` bytes.
+/// `rate` is in rows per second; 0 means unlimited.
 #[derive(clap::Args)]
 pub(crate) struct Rows {
     kafka: String,
