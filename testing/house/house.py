@@ -8,6 +8,7 @@ import sys
 import tomllib
 from pathlib import Path
 
+import comments
 import folders
 from rust_source import functions
 
@@ -131,6 +132,7 @@ def findings():
     yield from graph(members())
     yield from names(sources)
     yield from folders.findings(sources)
+    yield from comments.findings(sources)
     yield from measure("files", {p: len(t.splitlines()) for p, t in sources.items()}, MEDIAN_FILE, LONGEST_FILE)
     found = {f"{p}:{f.first} {f.name}": f.lines for p, t in sources.items() for f in functions(t)}
     yield from measure("functions", found, MEDIAN_FUNCTION, LONGEST_FUNCTION)
