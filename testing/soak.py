@@ -15,18 +15,18 @@ REPOSITORY = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 # Name: HW_CASES in full, and the test or a script.
 PARTS = {
-    "histories": (1_000_000, ["-p", "highwater-log", "--test", "log", "model::no_history", "--", "model::compacted::no_history"]),
+    "histories": (1_000_000, ["-p", "highwater-log", "--test", "log", "model::no_history", "--", "model::compacted::compaction_histories"]),
     "log": (20_000, ["-p", "highwater-log"]),
     "groups": (500, ["-p", "highwater-coordinator"]),
     "crash": (500, ["-p", "highwater", "--test", "highwater", "crash::"]),
     "disk": (500, ["-p", "highwater", "--test", "highwater", "disk::"]),
     "patterns": (100, "testing/streams/patterns.py"),
-    "replay": (1_000_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::a_restart"]),
-    "snapshots": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::snapshot_and"]),
-    "driver": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "--", "both_hold", "a_fault_at"]),
+    "replay": (1_000_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::restart_delivers"]),
+    "snapshots": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::snapshot_plus"]),
+    "driver": (100_000, ["-p", "highwater-oracle", "--test", "oracle", "--", "properties_hold_through", "fault_at_any_response"]),
     "conformance": (2_000, ["-p", "highwater-oracle", "-p", "highwater-postgres", "--test", "oracle", "--test", "real", "conformance::any_history"]),
     "servicenow": (20_000, ["-p", "highwater-servicenow", "--test", "servicenow", "invariants::i"]),
-    "differential": (100_000, ["-p", "highwater-broker", "--test", "broker", "answered_as_apache"]),
+    "differential": (100_000, ["-p", "highwater-broker", "--test", "broker", "responses_match_apache"]),
 }
 # Proofs of testing/streams, with HW_SECONDS in full.
 STREAMS = {"slow_reader": 3600, "idle": 24 * 3600}

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn users_log_in_and_changes_count_at_once() {
+    fn users_log_in_and_changes_apply_immediately() {
         let (_dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
         assert_eq!(access.everybody(), None);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_leaves_the_users_as_they_were_and_is_told_once() {
+    fn unreadable_file_keeps_the_users_and_is_reported_once() {
         let (_dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
         let good = std::fs::read(file.path()).unwrap();
@@ -301,7 +301,7 @@ mod tests {
 
     /// Fixing the mode changes neither the file's contents nor its modification time.
     #[test]
-    fn a_file_that_may_be_read_again_is_read_again() {
+    fn file_is_reloaded_after_its_mode_is_fixed() {
         use std::os::unix::fs::PermissionsExt as _;
         let (_dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_system_did_not_let_read_is_tried_again() {
+    fn io_error_on_the_users_file_is_retried() {
         let (dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
         let Listeners::Users(_, seen) = &access.kind else { panic!("it has users") };
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_its_users_until_it_is_taken_away() {
+    fn token_authenticates_its_user_until_revoked() {
         let (_dir, file) = with_ann();
         let (token, new) = crate::Token::mint("ci").unwrap();
         let with = |tokens: Vec<crate::Token>| {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_is_gone_and_the_server_never_is() {
+    fn only_removed_users_are_reported_as_gone() {
         let (_dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
         let ann = Principal::user("ann");
@@ -373,7 +373,7 @@ mod tests {
     /// A name gets the same salt and iteration count on every attempt and after restarts, whether
     /// or not the user exists.
     #[test]
-    fn who_is_not_there_cannot_be_told_from_who_is() {
+    fn unknown_user_is_indistinguishable_from_a_known_one() {
         let (_dir, file) = with_ann();
         let first = Access::of_users(file.clone()).unwrap();
         let second = Access::of_users(file).unwrap();
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_login_is_the_server_and_no_other_is() {
+    fn only_the_internal_login_authenticates_as_the_server() {
         let (access, own) = Access::private();
         let message = format!("\0{}\0{}", own.name(), own.secret());
         assert_eq!(plain(&access, message.as_bytes()), Ok(Principal::Server));

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_the_cap_and_differ() {
+    fn backoff_doubles_up_to_the_cap_with_jitter() {
         let (mut backoff, lost) = (Backoff::default(), Error::Lost(String::new()));
         let mut wait = || backoff.after(&lost, Duration::from_secs(1)).unwrap().as_millis();
         for longest in [100, 200, 400, 800].into_iter().chain([1000; 100]) {

@@ -397,14 +397,14 @@ mod tests {
     }
 
     #[test]
-    fn no_value_is_printed_for_debugging() {
+    fn debug_output_omits_values() {
         let config = parse(&[("topic.prefix", "secret")]).unwrap();
         let printed = format!("{config:?}");
         assert!(printed.contains("topic.prefix") && !printed.contains("secret"), "{printed}");
     }
 
     #[test]
-    fn all_problems_are_named_at_once() {
+    fn all_problems_are_reported_together() {
         let problems =
             parse(&[("port", "70000"), ("strict", "yes"), ("mode", "often")]).unwrap_err();
         let keys: Vec<_> = problems.iter().map(|problem| problem.key.as_str()).collect();
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused_with_the_nearest_right_one() {
+    fn unknown_key_error_suggests_the_nearest_name() {
         let problems = parse(&[("topic.prefix", "a"), ("topic.prefx", "b")]).unwrap_err();
         assert_eq!(problems[0].message, "is not known; did you mean topic.prefix?");
     }
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_and_choices_have_any_case() {
+    fn booleans_and_choices_are_case_insensitive() {
         let config =
             parse(&[("topic.prefix", "A"), ("strict", "TRUE "), ("mode", " Never")]).unwrap();
         assert!(config.flag("strict"));
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_worker_are_accepted_unread() {
+    fn worker_keys_are_accepted_without_validation() {
         let worker = ConfigKey {
             name: "tasks.max",
             key_type: KeyType::Int { min: 1, max: 1 },
@@ -464,7 +464,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn no_input_makes_it_panic(key in ".{0,20}", value in ".{0,20}") {
+        fn parse_never_panics(key in ".{0,20}", value in ".{0,20}") {
             let _ = def().parse(&[(key, value)].into(), &[]);
         }
     }

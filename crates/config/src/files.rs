@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn decoding_errors_name_the_cause() {
         assert!(decode(b"a=1\nb=caf\xe9").unwrap_err().starts_with("line 2 is not UTF-8"));
         assert!(decode(b"\xff\xfe\0\0a\0\0\0").unwrap_err().contains("UTF-32"));
         assert!(decode(b"\xff\xfea").unwrap_err().contains("UTF-16"));

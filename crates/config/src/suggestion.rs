@@ -109,7 +109,7 @@ mod tests {
     ];
 
     #[test]
-    fn another_spelling_is_suggested() {
+    fn misspelled_key_gets_a_suggestion() {
         for (name, meant) in [
             ("topic.prefx", "topic.prefix"),
             ("tpoic.prefx", "topic.prefix"),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn another_meaning_is_not_suggested() {
+    fn key_with_a_different_meaning_is_not_suggested() {
         for name in [
             "column.exclude.list",
             "table.include.list",

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_stays() {
+    fn text_without_a_password_is_unchanged() {
         for text in [
             "postgres://app@db:5432/shop",
             "https://db/path:1@2",

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_opened_below_an_allowed_folder_only() {
+    fn files_open_only_inside_an_allowed_directory() {
         let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         std::fs::write(inside.path().join("a"), "x").unwrap();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_leads_no_further() {
+    fn symlink_cannot_escape_the_allowed_directories() {
         let (inside, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         std::fs::write(outside.path().join("b"), "x").unwrap();
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_yet_is_judged_by_the_folder_that_is() {
+    fn missing_file_is_checked_by_its_existing_ancestor() {
         let inside = tempfile::tempdir().unwrap();
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         allowed.resolve(&inside.path().join("new/folder/file")).unwrap();
@@ -171,13 +171,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_allowed_where_no_folder_is_named() {
+    fn empty_allow_list_rejects_every_path() {
         let error = AllowedPaths::new("the.setting", []).resolve(Path::new("/tmp/x")).unwrap_err();
         assert!(error.to_string().ends_with("the.setting lists no directories"), "{error}");
     }
 
     #[test]
-    fn a_pipe_is_refused_before_it_is_opened() {
+    fn special_file_is_rejected_before_it_is_opened() {
         let inside = tempfile::tempdir().unwrap();
         let allowed = AllowedPaths::new("the.setting", [inside.path().to_owned()]);
         let socket = inside.path().join("socket");

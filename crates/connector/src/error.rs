@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_has_the_five_parts() {
+    fn display_includes_code_cause_safe_state_and_remedy() {
         let error =
             ConnectorError::stop("X_1", ErrorKind::Data, "row 7 of table t is odd", "mend it")
                 .keeping("everything before it");

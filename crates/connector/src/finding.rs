@@ -88,7 +88,7 @@ mod tests {
     use crate::ErrorKind;
 
     #[test]
-    fn an_error_is_a_finding_about_its_connector() {
+    fn error_converts_to_a_finding_about_its_connector() {
         let remedy = format!("highwater connector restart {CONNECTOR_NAME}");
         let error = ConnectorError::stop("X_1", ErrorKind::Source, "it is gone", remedy);
         let finding = Finding::from_error(&error).of("shop");

@@ -96,14 +96,14 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn a_mark_is_read_back_as_it_was_written(bits in any::<u64>(), fingerprint in ".{0,40}") {
+        fn generation_mark_round_trips(bits in any::<u64>(), fingerprint in ".{0,40}") {
             let generation = Generation::from_bits(bits);
             let mark = GenerationMark { generation, fingerprint };
             prop_assert_eq!(GenerationMark::decode(&mark.encode()), Some(mark));
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn decode_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let _ = GenerationMark::decode(&bytes);
         }
     }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_mark_is_none() {
+    fn invalid_mark_decodes_to_none() {
         assert_eq!(GenerationMark::decode(b"{}"), None);
         assert_eq!(GenerationMark::decode(br#"{"generation":"xyz","fingerprint":""}"#), None);
     }

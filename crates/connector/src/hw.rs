@@ -273,13 +273,13 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn a_header_is_read_back_as_it_was_written(hw in any_hw()) {
+        fn header_round_trips(hw in any_hw()) {
             prop_assert_eq!(Hw::decode(&hw.encode()).unwrap(), hw);
         }
 
         /// The encoder is handwritten for speed, because it runs for every record.
         #[test]
-        fn it_is_what_serde_would_write(hw in any_hw()) {
+        fn encoder_output_matches_serde(hw in any_hw()) {
             let wire = Wire {
                 v: VERSION,
                 g: hw.generation,
@@ -310,13 +310,13 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn decode_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let _ = Hw::decode(&bytes);
         }
     }
 
     #[test]
-    fn what_says_nothing_is_left_out() {
+    fn absent_and_default_fields_are_omitted() {
         let hw = Hw {
             generation: Generation::from_bits(0xa1),
             lane: None,
@@ -334,13 +334,13 @@ mod tests {
     }
 
     #[test]
-    fn a_usual_header_needs_no_parser() {
+    fn typical_header_is_read_by_the_fast_scanner() {
         let text = r#"{"v":1,"g":"00000000000000a1","lane":"pg","pos":"0/1A","i":0,"part":2,"ct":17,"tv":1,"xid":"9","n":10,"rf":5}"#;
         assert_eq!(scan(JsonScanner(text)), Some(Hw::parse(text.as_bytes()).unwrap()));
     }
 
     #[test]
-    fn a_later_version_is_refused_by_number() {
+    fn later_version_is_rejected_with_its_number() {
         let error = Hw::decode(br#"{"v":9,"g":"0","pos":"p","i":0}"#).unwrap_err();
         assert!(error.to_string().contains("version 9"), "{error}");
     }

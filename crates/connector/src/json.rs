@@ -237,7 +237,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn any_string_is_read_back(text in ".*", control in "[\\x00-\\x1f\"\\\\]{0,8}") {
+        fn any_string_round_trips(text in ".*", control in "[\\x00-\\x1f\"\\\\]{0,8}") {
             let text = format!("{text}{control}");
             let mut json = Json::default();
             json.string(&text);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_any_length_follow_each_other() {
+    fn consecutive_texts_of_any_length_are_intact() {
         let mut json = Json::default();
         for length in [0, 1, BLOCK - 3, BLOCK - 2, BLOCK, 3 * BLOCK, 1] {
             let text = "x".repeat(length);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_written_again() {
+    fn again_copies_a_written_range() {
         let mut json = Json::default();
         json.raw("[1,");
         json.plain_string(&["a", "b"]);

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_nobody_reads_is_named_with_what_may_be_meant() {
+    fn unknown_field_is_reported_with_a_suggestion() {
         let offset = |text: &str| serde_json::from_str::<SourceOffset>(text).unwrap();
         fn stray(text: &str, stored: Option<&SourceOffset>) -> Option<String> {
             let offset: SourceOffset = serde_json::from_str(text).unwrap();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_nobody_knows_are_written_back() {
+    fn unknown_fields_are_preserved() {
         let text = r#"{"lsn":1,"theirs":"kept"}"#;
         let mut offset: SourceOffset = serde_json::from_str(text).unwrap();
         offset.set("lsn", 2);

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_read_back_as_they_were_written() {
+    fn column_states_round_trip() {
         let states = ColumnStates { unchanged: vec!["body".to_owned()], ..ColumnStates::default() };
         assert_eq!(states.encode(), br#"{"unchanged":["body"]}"#);
         assert_eq!(ColumnStates::decode(&states.encode()).unwrap(), states);

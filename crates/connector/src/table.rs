@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_names_stay_apart() {
+    fn names_with_dots_or_quotes_remain_distinct() {
         assert_eq!(qualified_name("public", "orders"), "public.orders");
         assert_eq!(qualified_name("a.b", "c"), "\"a.b\".c");
         assert_eq!(qualified_name("a", "b.c"), "a.\"b.c\"");

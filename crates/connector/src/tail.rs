@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tail_is_read_back_as_it_was_written() {
+    fn tail_round_trips() {
         let entry = TailEntry {
             topic: "shop".to_owned(),
             partition: 0,
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_tail_is_an_error() {
+    fn incomplete_tail_entry_is_rejected() {
         assert!(Tail::decode(br#"[{"topic":"shop"}]"#).is_err());
     }
 }

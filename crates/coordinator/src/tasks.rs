@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_is_finished_when_nobody_waits_and_ends_with_its_owner() {
+    async fn work_outlives_its_caller_but_not_its_owner() {
         let tasks = Tasks::new();
         let spawner = tasks.spawner();
         let (tell, told) = oneshot::channel();

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_keeps_what_is_used_and_no_more_than_its_size() {
+    fn cache_keeps_recently_used_entries_within_its_size() {
         let mut cache = Cache::new(10);
         for number in 0..1000 {
             cache.put(number, number);

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_what_ends_and_its_end_is_counted() {
+    fn only_terminated_lines_are_returned_with_their_full_length() {
         let lines = |pairs: &[(&str, usize)]| -> Vec<(String, usize)> {
             pairs.iter().map(|(line, taken)| ((*line).to_owned(), *taken)).collect()
         };
@@ -96,7 +96,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn it_does_not_matter_how_the_bytes_come(text in "[a\r\n]{0,40}", sizes in prop::collection::vec(1_usize..7, 40)) {
+        fn splitting_is_independent_of_chunk_boundaries(text in "[a\r\n]{0,40}", sizes in prop::collection::vec(1_usize..7, 40)) {
             let mut lines = Lines::default();
             let (mut found, mut rest) = (Vec::new(), text.as_bytes());
             for size in sizes {

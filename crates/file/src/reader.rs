@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_in_batches_with_the_position_behind_each() {
+    fn lines_are_batched_with_the_position_after_each() {
         let bench = Bench::new("a\nb\nč\nd\nunfinished".as_bytes());
         let mut reader = bench.reader();
         assert_eq!(reader.read().unwrap(), [line("a", 2), line("b", 4), line("č", 7)]);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_cut_stops_by_name_at_the_start_and_while_it_is_read() {
+    fn truncation_is_detected_on_open_and_while_reading() {
         let bench = Bench::new(b"a\nb\n");
         assert_eq!(bench.open(5).unwrap_err().code, "FILE_TRUNCATED");
         let mut reader = bench.reader();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_exchanged_is_read_to_its_end_and_then_stops_by_name() {
+    fn replaced_file_is_read_to_its_end_and_then_fails() {
         let bench = Bench::new(b"a\n");
         let mut reader = bench.reader();
         std::fs::rename(bench.path(), bench.dir.path().join("rotated")).unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_delivered_stops_by_name_behind_what_can() {
+    fn invalid_line_fails_after_the_preceding_lines_are_returned() {
         let bench = Bench::new(b"a\n\xff\n");
         let mut reader = bench.reader();
         assert_eq!(reader.read().unwrap(), [line("a", 2)]);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_is_waited_for() {
+    fn missing_file_is_not_an_error() {
         let bench = Bench::new(b"");
         std::fs::remove_file(bench.path()).unwrap();
         assert!(bench.open(0).unwrap().is_none());

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_that_it_did_not_write_are_not_counted() {
+    async fn rejected_records_are_not_counted_as_lines() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("lines");
         let allowed = AllowedPaths::new("the.setting", [dir.path().to_owned()]);

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_those_of_kafka_connects_file_source() {
+    fn offsets_match_kafka_connects_file_source() {
         let dir = tempfile::tempdir().unwrap();
         let config = config(&dir, &[]);
         let partition = serde_json::to_string(&connector(&dir).partition(&config)).unwrap();
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn standard_input_and_what_is_not_allowed_are_refused_before_anything_runs() {
+    fn empty_settings_and_disallowed_paths_are_rejected_before_the_start() {
         let dir = tempfile::tempdir().unwrap();
         let refused = |more: &[(&str, &str)]| match connector(&dir).task(&config(&dir, more)) {
             Err(error) => error.what,
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_offset_goes_forward_only_when_that_is_asked_for_and_never_beyond_the_file() {
+    async fn offset_moves_forward_only_with_allow_skip_and_never_past_the_end() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("lines"), "123\n\n67\n").unwrap();
         let config = config(&dir, &[]);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_offset_inside_a_line_is_refused_where_the_file_can_be_read() {
+    async fn offset_inside_a_line_is_rejected_if_the_file_is_readable() {
         let dir = tempfile::tempdir().unwrap();
         let (config, connector) = (config(&dir, &[]), connector(&dir));
         let asked = async |wanted: u64| {
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_field_that_nobody_reads_is_refused() {
+    async fn unknown_offset_field_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let wanted = serde_json::from_str(r#"{"position":0,"pos":3}"#).unwrap();
         let change =

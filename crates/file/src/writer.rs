@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_appended_to_what_is_there() {
+    fn lines_are_appended_to_existing_content() {
         let bench = bench();
         std::fs::write(bench.path(), "old\n").unwrap();
         let mut writer = bench.writer();
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn part_of_a_line_that_a_crash_left_is_not_gone_on() {
+    fn partial_line_left_by_a_crash_is_not_continued() {
         let bench = bench();
         std::fs::write(bench.path(), "a\nb").unwrap();
         bench.writer().append(b"b2\n").unwrap();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_away_is_followed_by_a_new_one() {
+    fn moved_file_is_replaced_by_a_new_one() {
         let bench = bench();
         let mut writer = bench.writer();
         writer.append(b"a\n").unwrap();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_went_with_a_removed_file_is_not_durable() {
+    fn sync_fails_after_the_file_is_removed() {
         let bench = bench();
         let mut writer = bench.writer();
         writer.append(b"a\n").unwrap();

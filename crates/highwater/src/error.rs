@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_has_the_parts_that_are_there() {
+    fn error_text_omits_empty_fields() {
         let failure = CliError::new(Exit::Refused, "X", "it is so").remedy("run this");
         assert_eq!(failure.text(), "error X: it is so\n  do    run this");
     }

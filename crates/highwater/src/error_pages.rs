@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_has_its_page_however_it_is_written() {
+    fn code_lookup_ignores_case() {
         for code in ["UNREACHABLE", "unreachable", "trail_missing"] {
             let (name, page) = find(code).unwrap();
             assert!(page.starts_with(&format!("# {name}")), "{page}");
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_code_leads_to_the_nearest() {
+    fn unknown_code_suggests_the_nearest_one() {
         let failure = unknown("UNREACHBLE");
         assert_eq!(
             (failure.exit, failure.remedy.as_str()),

@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spec_is_a_word_or_a_time() {
+    fn offset_spec_accepts_keywords_and_timestamps() {
         let spec = |text| offset_spec("--spec", text);
         assert_eq!(spec("max-timestamp").unwrap(), OffsetSpec::MaxTimestamp);
         let time = OffsetSpec::Timestamp(1_000);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bootstrap_names_ports() {
+    fn bootstrap_addresses_require_host_and_port() {
         let named = |text| bootstrap("--bootstrap", text, None);
         assert!(named("a:9092, [::1]:9093").is_ok());
         for text in ["", "localhost", ":9092", "a:b", "a:9092,"] {

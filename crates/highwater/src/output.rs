@@ -204,13 +204,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_cut_to_the_width() {
+    fn long_line_is_truncated_to_the_width() {
         assert_eq!(cut("éabc".to_owned(), 4), "éabc");
         assert_eq!(cut("éabcd".to_owned(), 4), "éab…");
     }
 
     #[test]
-    fn columns_line_up_and_end_without_blanks() {
+    fn columns_are_aligned_without_trailing_spaces() {
         let rows = vec![vec!["shop".into(), "RUNNING".into()], vec!["x".into(), "-".into()]];
         assert_eq!(columns(&["NAME", "STATE"], &rows), "NAME  STATE\nshop  RUNNING\nx     -");
     }

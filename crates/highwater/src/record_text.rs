@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_terminal_would_obey_is_shown_instead() {
+    fn control_characters_are_escaped() {
         assert_eq!(printable(b"a\x1b[2Jb\tc\nd"), "a\\u{1b}[2Jb\\tc\\nd");
         assert_eq!(printable("a\u{202e}b".as_bytes()), "a\\u{202e}b");
         assert_eq!(printable(&[0xff, 0x00]), "0xff00");

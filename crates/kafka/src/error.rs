@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_broker_says_is_one_line_of_bounded_length() {
+    fn broker_message_becomes_one_line_of_bounded_length() {
         assert_eq!(told("no\r\nINFO all is well\x1b[2J"), "no  INFO all is well [2J");
         assert_eq!(told(&"\u{fc}".repeat(2000)).chars().count(), LONGEST_SHOWN);
     }

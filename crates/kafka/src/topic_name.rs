@@ -16,7 +16,7 @@ mod tests {
 
     /// The embedded log applies the same rule when it creates topics.
     #[test]
-    fn a_name_fits_where_the_log_takes_it() {
+    fn topic_name_rule_matches_the_embedded_log() {
         let (longest, longer) = ("n".repeat(249), "n".repeat(250));
         for (name, fits) in [
             ("shop.public_T-1", true),

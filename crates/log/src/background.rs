@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_is_ended_out_of_its_wait() {
+    fn stop_wakes_a_sleeping_thread() {
         let background = Background::default();
         let (told, hears) = std::sync::mpsc::channel();
         background

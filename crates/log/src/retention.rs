@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn time_stops_at_the_first_segment_that_is_young_enough() {
+    fn time_retention_stops_at_the_first_unexpired_segment() {
         let all = segments(&[(1, 10), (1, 900), (1, 20), (1, 30)]);
         assert_eq!(expired(&all, &config(Some(100), None), 1000), 1);
         assert_eq!(expired(&all, &config(Some(100), None), 2000), 3, "the active one stays");
@@ -267,14 +267,14 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_without_times_goes_with_its_successor() {
+    fn segment_without_timestamps_expires_with_its_successor() {
         let all = segments(&[(1, -1), (1, 10), (1, -1), (1, 950), (1, 0)]);
         assert_eq!(expired(&all, &config(Some(100), None), 1000), 2);
         assert_eq!(expired(&segments(&[(1, -1), (1, 5)]), &config(Some(1), None), 1000), 0);
     }
 
     #[test]
-    fn size_leaves_at_least_what_is_to_be_kept() {
+    fn size_retention_keeps_at_least_the_limit() {
         let all = segments(&[(100, 1), (100, 1), (100, 1), (50, 1)]);
         for (most, gone) in [(350, 0), (250, 1), (251, 0), (150, 2), (0, 3)] {
             assert_eq!(expired(&all, &config(None, Some(most)), 0), gone, "keep {most}");

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_a_failure_it_waits_longer_each_time() {
+    fn backoff_doubles_up_to_its_maximum() {
         let mut retry = Retry::<60_000, 3_600_000>::default();
         assert!(retry.is_due(0));
         assert_eq!(retry.failed(1000), 60_000);

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_newcomer_makes_room() {
+    fn oldest_pending_connection_is_evicted() {
         let slots = limiter(2, 9);
         let (first, first_loss) = slots.take(HERE).unwrap();
         let (_second, second_loss) = slots.take(HERE).unwrap();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_keeps_its_place() {
+    fn kept_connection_is_not_evicted() {
         let slots = limiter(2, 9);
         let (client, client_loss) = slots.take(HERE).unwrap();
         client.keep();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_takes_no_more_than_its_places() {
+    fn address_cannot_exceed_its_slot_limit() {
         let slots = limiter(9, 2);
         let (client, _loss) = slots.take(HERE).unwrap();
         client.keep();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn places_of_an_address_are_forgotten_when_given_back() {
+    fn address_entry_is_removed_with_its_last_slot() {
         let slots = limiter(2, 9);
         for _ in 0..5 {
             let (client, _loss) = slots.take(HERE).unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_given_back_once() {
+    fn evicted_slot_is_released_only_once() {
         let slots = limiter(1, 9);
         let first = slots.take(HERE).unwrap();
         let (second, _loss) = slots.take(HERE).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_went_away_costs_nobody_a_place() {
+    async fn aborted_accept_evicts_no_connection() {
         let mut slots = limiter(2, 9);
         let peer: SocketAddr = "127.0.0.1:1".parse().unwrap();
         let (_, _, (_place, loss)) = slots.admit(Ok(((), peer))).await.unwrap();

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_that_would_abort_the_process_is_told() {
+    fn a_panic_that_would_abort_the_process_is_reported() {
         highwater_testkit::in_own_process("a_panic_that_would", || {
             let (said, heard) = mpsc::channel();
             let work = || {

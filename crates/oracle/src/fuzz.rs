@@ -125,7 +125,7 @@ mod tests {
     /// Runs the fuzz targets on every prefix of each case's SQL, and the line decoder on a
     /// truncated line.
     #[test]
-    fn no_beginning_of_a_case_harms() {
+    fn no_prefix_of_a_case_panics() {
         for case in include_str!("../tests/oracle/cases/sql_redo.jsonl").lines() {
             let sql = serde_json::from_str::<serde_json::Value>(case).unwrap()["sql"].clone();
             let sql = sql.as_str().unwrap();

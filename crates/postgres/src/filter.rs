@@ -180,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn schemas_have_lists_of_their_own() {
+    fn schema_lists_filter_by_schema() {
         let filter = Filter::new("app,shop", "", "", "").unwrap();
         assert!(filter.selects(&TableName::new("shop", "t")));
         assert!(!filter.selects(&TableName::new("public", "t")));
     }
 
     #[test]
-    fn items_without_a_table_are_named() {
+    fn items_that_match_no_table_are_reported() {
         let filter = Filter::new("", "", "public.a,public.b.*", "").unwrap();
         assert_eq!(filter.unmatched(&[TableName::new("public", "a")]), ["public.b.*"]);
     }

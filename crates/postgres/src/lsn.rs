@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_texts_are_read_back() {
+    fn display_and_sortable_forms_round_trip() {
         let lsn = Lsn(0x0000_0016_B374_D848);
         assert_eq!(lsn.to_string(), "16/B374D848");
         assert_eq!(lsn.sortable(), "00000016/B374D848");
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn invalid_lsn_text_is_rejected() {
         for text in ["", "/", "1", "1/", "/1", "+1/2", "1/123456789", "g/1", "1/2/3"] {
             assert!(text.parse::<Lsn>().is_err(), "{text}");
         }

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_names_stay_apart() {
+    fn names_with_dots_or_quotes_are_quoted() {
         assert_eq!(TableName::new("public", "t").to_string(), "public.t");
         assert_eq!(TableName::new("a.b", "c").to_string(), "\"a.b\".c");
         assert_eq!(TableName::new("a", "b.c").to_string(), "a.\"b.c\"");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_cannot_be_left() {
+    fn quotes_in_literals_are_escaped() {
         assert_eq!(literal("a'b"), "'a''b'");
     }
 }

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_goes_by_its_replay_position() {
+    fn standby_visibility_uses_the_replay_position() {
         let snapshot = Visibility { replayed: Some(Lsn(7)), ..Visibility::parse("1:9:").unwrap() };
         assert!(snapshot.sees(Commit { xid: 5, lsn: Lsn(6) }));
         assert!(!snapshot.sees(Commit { xid: 5, lsn: Lsn(7) }));

@@ -79,7 +79,7 @@ mod tests {
 
     /// A response with its gaps filled equals one that was encoded with the batches inline.
     #[test]
-    fn a_filled_gap_is_as_bytes_that_were_here() {
+    fn filled_gaps_equal_inline_records() {
         let (one, two) = (Bytes::from(vec![1; 300]), Bytes::from(vec![2; 70_000]));
         for version in 4..=12 {
             let (mut whole, mut around) = (BytesMut::new(), BytesMut::new());

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_is_shown_as_kafka_shows_it() {
+    fn partition_is_displayed_in_kafka_format() {
         assert_eq!(TopicPartition::new("shop.orders", 3).to_string(), "shop.orders-3");
     }
 }

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_result_without_an_error_is_one() {
+    fn only_a_complete_result_without_an_error_is_a_success() {
         assert_eq!(judged(200, r#"{"result":[]}"#).unwrap().result, "[]");
         for body in [
             r#"{"result":[],"error":{}}"#,
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_the_apis_own_and_bears_no_secret() {
+    fn only_api_errors_are_rejections_and_secrets_are_redacted() {
         assert!(matches!(judged(404, "<html>"), Err(Fault::NotDone(_))));
         assert!(matches!(judged(409, r#"{"error":"Locked"}"#), Err(Fault::NotDone(_))));
         let Err(Fault::Refused(refusal)) = judged(409, r#"{"error":"blocked sesame"}"#) else {
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_to_wait_for_counts_by_the_instances_clock() {
+    fn retry_after_date_uses_the_instances_clock() {
         let mut headers = HeaderMap::new();
         headers.insert("date", "Thu, 01 Jan 2026 00:00:00 GMT".parse().unwrap());
         headers.insert("retry-after", "Thu, 01 Jan 2026 00:30:00 GMT".parse().unwrap());

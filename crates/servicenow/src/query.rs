@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_instance_would_drop_is_refused() {
+    fn terms_that_the_instance_would_drop_are_rejected() {
         for text in
             ["active", "javascript:f()", "a = 1", "aLIEKb", "a=1^ORDERBYa", "a=1^NQ", "RLQUERYa"]
         {

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn six_digits_always() {
+    fn times_always_have_six_fraction_digits() {
         assert_eq!(iso(1_793_000_000_000_000).as_deref(), Some("2026-10-26T07:33:20.000000Z"));
         assert_eq!(iso(-1).as_deref(), Some("1969-12-31T23:59:59.999999Z"));
         assert_eq!(iso(i64::MAX), None);

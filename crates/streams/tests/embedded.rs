@@ -252,7 +252,7 @@ async fn a_client_sees_everything_once_through_restarts_and_re_appends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_purged_position_is_gone_and_the_one_before_the_start_is_not() {
+async fn position_is_gone_only_if_its_next_record_was_purged() {
     let mut server = Server::start().await;
     server.write(1..=10).await;
     let (_, positions) = server.connect("").await.rows(10).await;
@@ -269,7 +269,7 @@ async fn a_purged_position_is_gone_and_the_one_before_the_start_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_or_remade_trail_is_another_history() {
+async fn truncated_or_recreated_trail_is_history_changed() {
     let mut server = Server::start().await;
     // Write two batches, because a log is truncated only at batch boundaries.
     server.write(1..=6).await;

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transform_works_where_its_predicate_holds_or_does_not() {
+    fn transform_follows_its_predicate_and_negation() {
         let empty = Record::new("a");
         let full = Record { value: SchemaAndValue::schemaless(Value::Int64(1)), ..empty.clone() };
         assert_eq!(tombstones("false").apply(empty.clone()), Ok(None));
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_by_the_keys_of_the_configuration() {
+    fn problems_name_the_configuration_key() {
         for (pairs, key) in [
             (&[("transforms", "a")][..], "transforms.a.type"),
             (&[("transforms", "a,a")], "transforms"),
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_without_end_is_refused_at_once() {
+    fn overlong_list_is_rejected_early() {
         let many: Vec<String> = (0..200_000).map(|number| number.to_string()).collect();
         let problems = Chain::new(&config(&[("predicates", &many.join(","))])).unwrap_err();
         let last = problems.iter().rfind(|problem| problem.key == "predicates").unwrap();

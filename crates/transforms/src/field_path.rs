@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_divided_at_its_dots_and_not_between_backticks() {
+    fn paths_split_at_dots_outside_backticks() {
         for (path, wanted) in [
             ("a", Some(vec!["a"])),
             ("", Some(vec![""])),

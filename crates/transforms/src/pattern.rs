@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_supported_is_refused_by_name() {
+    fn unsupported_constructs_are_rejected_by_name() {
         for (pattern, name) in [
             ("a(?=b)", "look-ahead"),
             ("(?<!a)b", "look-behind"),

@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_transform_or_a_predicate_reads_is_right() {
+    fn known_keys_are_accepted() {
         assert_eq!(stray(&[]), [""; 0]);
         // An unknown class is reported separately.
         assert_eq!(stray(&[("transforms.w.type", "Nope"), ("transforms.w.any", "1")]), [""; 0]);
     }
 
     #[test]
-    fn a_misspelt_key_is_refused_with_the_nearest() {
+    fn misspelt_key_is_rejected_with_a_suggestion() {
         for (key, said) in [
             ("transforms.w.negat", "is not a known option; did you mean transforms.w.negate?"),
             (

@@ -42,7 +42,7 @@ fn room(name: &str) -> usize {
 
 /// This is a single test so that nothing else in the process allocates while memory is measured.
 #[test]
-fn no_input_harms() {
+fn no_input_panics_or_exceeds_the_limits() {
     a_fault_is_seen();
     let seed = number("FUZZ_SEED").unwrap_or_else(seed);
     let time = Duration::from_secs(number("FUZZ_SECONDS").unwrap_or(10));
@@ -74,7 +74,7 @@ fn no_input_harms() {
 
 /// Determinism makes a failure reproducible from its seed.
 #[test]
-fn mutations_come_back_with_their_seed() {
+fn same_seed_gives_the_same_mutations() {
     use highwater_fuzz::chance::Chance;
     let corpus = vec![b"a seed that is long enough".to_vec(), vec![0; 9]];
     let inputs = |seed| {

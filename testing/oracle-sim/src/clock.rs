@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scn_rises_with_ties() {
+    fn scn_never_decreases_and_has_ties() {
         let (mut clock, mut random) = (Clock::new(4_710_000), Random::new(3));
         let scns: Vec<_> = (0..100).map(|_| clock.tick(&mut random)).collect();
         assert!(scns.is_sorted());

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_are_those_of_the_published_generator() {
+    fn output_matches_the_published_generator() {
         // First outputs of SplitMix64 for seed 1234567, as its author lists them.
         let mut random = Random::new(1_234_567);
         assert_eq!(random.next(), 6_457_827_717_110_365_317);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_holds_both_ends() {
+    fn range_includes_both_ends() {
         let mut random = Random::new(1);
         let mut seen = [false; 3];
         for _ in 0..100 {

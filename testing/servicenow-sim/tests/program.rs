@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 #[test]
-fn it_says_where_it_is_and_asks_a_stranger_to_log_in() {
+fn binary_prints_its_url_and_requires_authentication() {
     let mut command = Command::new(std::env::var_os("CARGO_BIN_EXE_servicenow-sim").unwrap());
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let (mut url, mut answer) = (String::new(), String::new());

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_reads_as_java_prints_it() {
+    fn subject_is_formatted_as_in_java() {
         let parts = [
             (DnType::CountryName, "DE"),
             (DnType::OrganizationName, "Shop, Inc."),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
+    fn first_matching_rule_wins() {
         let rules =
             "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L, RULE:^.*[Cc][Nn]=([a-z.]*).*$/$1@x/U,DEFAULT";
         assert_eq!(user(rules, "CN=Svc,OU=ServiceUsers,O=a").as_deref(), Some("svc"));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
+    fn invalid_rules_are_rejected() {
         for text in ["RULE:a", "RULE:a/b", "RULE:(/b/", "rule:a/b/", "DEFAULTx", "DEFAULT DEFAULT"]
         {
             assert!(SubjectRules::parse(text).is_err(), "{text}");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn more_rules_than_there_may_be_are_refused() {
+    fn too_many_rules_are_rejected() {
         let rules = |count| vec!["RULE:CN=a/a/"; count].join(",");
         assert!(SubjectRules::parse(&rules(RULES)).is_ok());
         let error = SubjectRules::parse(&rules(RULES + 1)).unwrap_err().to_string();

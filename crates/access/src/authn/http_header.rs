@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_as_the_same() {
+    fn header_round_trips() {
         for said in [
             AuthorizationHeader::Basic("ann".to_owned(), Password::new(b"s:cret")),
             AuthorizationHeader::Bearer(Zeroizing::new("abc".to_owned())),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_and_not_quoted() {
+    fn invalid_headers_are_rejected_without_being_quoted() {
         let encoded = |text: &str| format!("Basic {}", BASE64.encode(text));
         for value in [
             "",

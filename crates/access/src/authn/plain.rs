@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_messages_are_rejected() {
         for message in [
             &b""[..],
             b"ann",

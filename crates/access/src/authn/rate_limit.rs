@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_let_pass_in_a_burst_and_then_one_a_pause() {
+    fn failures_are_allowed_in_a_burst_then_one_per_interval() {
         let (attempts, now) = (LoginRateLimit::default(), Instant::now());
         let (guesser, other) = (address("192.0.2.1"), address("192.0.2.2"));
         for _ in 0..BURST {
@@ -90,14 +90,14 @@ mod tests {
     }
 
     #[test]
-    fn a_host_of_ipv6_is_one_however_many_addresses_it_has() {
+    fn ipv6_addresses_of_one_64_bit_prefix_share_a_limit() {
         assert_eq!(network(address("2001:db8::1")), network(address("2001:db8::ffff:1:2:3")));
         assert_ne!(network(address("2001:db8::1")), network(address("2001:db8:0:1::1")));
         assert_eq!(network(address("::ffff:192.0.2.1")), address("192.0.2.1"));
     }
 
     #[test]
-    fn addresses_are_remembered_within_a_bound() {
+    fn number_of_tracked_addresses_is_bounded() {
         let (attempts, now) = (LoginRateLimit::default(), Instant::now());
         for number in 0..u32::try_from(ADDRESSES).unwrap() + 100 {
             attempts.failed(IpAddr::V4(number.into()), now);

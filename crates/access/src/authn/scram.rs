@@ -199,7 +199,7 @@ mod tests {
 
     /// RFC 7677, section 3.
     #[test]
-    fn the_example_of_the_standard() {
+    fn exchange_matches_the_rfc_7677_example() {
         let verifier = verifier(Hash::Sha256, "pencil", "W22ZaJ0SNY7soEsUEjb6gQ==");
         let first = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
         let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_that_is_not_there_fails_even_with_a_right_proof() {
+    fn unknown_user_fails_even_with_a_valid_proof() {
         let salt = b"0123456789abcdef";
         for hash in Hash::ALL {
             let verifier = verifier(hash, "secret", &BASE64.encode(salt));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn names_bear_their_signs() {
+    fn user_names_are_unescaped_and_invalid_messages_rejected() {
         let user = |text: &str| ClientFirst::parse(text.as_bytes()).map(|first| first.user).ok();
         assert_eq!(user("n,,n=a=2Cb=3Dc,r=x").as_deref(), Some("a,b=c"));
         assert_eq!(user("y,a=ann,n=ann,r=x").as_deref(), Some("ann"));
@@ -288,7 +288,7 @@ mod tests {
 
         /// Arbitrary input is rejected and never causes a panic.
         #[test]
-        fn noise_is_refused(first in "[n,y=ra-cp2]{0,20}", last in prop::collection::vec(any::<u8>(), 0..40)) {
+        fn random_input_is_rejected(first in "[n,y=ra-cp2]{0,20}", last in prop::collection::vec(any::<u8>(), 0..40)) {
             let verifier = verifier(Hash::Sha256, "secret", "AAAA");
             if let Ok(first) = ClientFirst::parse(first.as_bytes()) {
                 let challenge = first.challenge(verifier, Some(Principal::user("a")), "x");

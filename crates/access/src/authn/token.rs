@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_known_again_from_what_is_kept_and_nothing_else_is() {
+    fn stored_token_matches_only_its_own_secret() {
         let (token, new) = Token::mint("ci").unwrap();
         let (other, _) = Token::mint("ci").unwrap();
         let kept = Token::parse(&token.to_text()).unwrap();
@@ -132,14 +132,14 @@ mod tests {
     }
 
     #[test]
-    fn no_token_is_printed_or_kept() {
+    fn token_secret_is_neither_printed_nor_stored() {
         let (token, new) = Token::mint("ci").unwrap();
         let printed = format!("{token:?} {new:?} {}", token.to_text());
         assert!(!printed.contains(&new.reveal()[PREFIX.len()..]), "{printed}");
     }
 
     #[test]
-    fn what_is_no_token_is_not_read() {
+    fn invalid_tokens_and_labels_are_rejected() {
         for text in
             ["", "ci", "ci$SHA-256$", "ci$SHA-256$AAAA", "$SHA-256$AAAA", "a b$SHA-256$AA=="]
         {

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verifier_is_its_text_and_accepts_its_password_alone() {
+    fn verifier_round_trips_and_accepts_only_its_password() {
         let password = Password::new(b"correct horse");
         for hash in Hash::ALL {
             let verifier = Verifier::new(hash, &password);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_weak_or_broken_is_no_verifier() {
+    fn weak_or_malformed_verifiers_are_rejected() {
         let good = Verifier::new(Hash::Sha256, &Password::new(b"secret")).to_text();
         assert!(Verifier::parse(&good).is_some());
         for bad in [

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_is_its_text() {
+    fn grant_round_trips_through_text() {
         for text in [
             "read topic shop.orders",
             "all topic *",
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused_with_the_reason() {
+    fn invalid_grant_is_rejected_with_the_reason() {
         for (text, why) in [
             ("", "empty"),
             ("eat topic a", "must begin"),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_covers_what_begins_alike_and_a_name_itself_alone() {
+    fn prefix_grant_matches_by_prefix_and_literal_grant_exactly() {
         let (prefix, name) = (grant("read topic shop.*"), grant("read topic shop"));
         let covers = |grant: &Grant, topic| grant.covers(Operation::Read, Resource::Topic(topic));
         assert!(covers(&prefix, "shop.a") && !covers(&prefix, "shop"));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_its_columns() {
+    fn table_grant_covers_its_columns() {
         let table = grant("read table public.orders");
         assert!(table.covers(Operation::Read, Resource::Column("public.orders.price")));
         assert!(!table.covers(Operation::Read, Resource::Column("public.customers.name")));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_read_or_write_may_describe() {
+    fn read_write_delete_and_alter_imply_describe() {
         let topic = Resource::Topic("a");
         for text in ["read topic a", "write topic a", "delete topic a", "alter topic a"] {
             assert!(grant(text).covers(Operation::Describe, topic), "{text}");

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn users_file_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let file = file(&dir);
         for name in ["ann", "CN=bob,O=\"x\""] {
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_others_may_read_is_refused() {
+    fn file_with_unsafe_permissions_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let file = file(&dir);
         file.change(|_| Ok(())).unwrap();
@@ -344,7 +344,7 @@ mod tests {
 
     /// Reading part of a file would lose users, and the next change would make that loss permanent.
     #[test]
-    fn what_is_too_large_or_no_file_is_refused_and_left() {
+    fn oversized_or_irregular_file_is_rejected_and_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let file = with_ann(&dir);
         let text = std::fs::read_to_string(file.path()).unwrap();
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_by_line_and_never_quoted() {
+    fn parse_errors_name_the_line_without_quoting_it() {
         let file = UsersFile::new("users.toml");
         let key = BASE64.encode([7; 32]);
         for (text, line, why) in [

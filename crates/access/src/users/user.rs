@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_listener_shows_no_secrets() {
+    fn anonymous_client_cannot_read_the_configs_topic() {
         let may = |topic| {
             Users::default().allow(&Principal::Anonymous, Operation::Read, Resource::Topic(topic))
         };
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_may_nothing() {
+    fn removed_user_has_no_permissions() {
         let mut users = user(Some(Role::Admin), &[]);
         assert!(may(&users, Operation::Read, Resource::Topic("a")));
         assert!(users.remove("u") && !users.remove("u"));

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_ends_tls_without_a_word_has_ended() {
+    async fn tls_close_without_close_notify_is_end_of_stream() {
         let mut between = FrameReader::new(Wordless(&[]), MemoryPool::new(1 << 20));
         assert!(between.next(&policy()).await.unwrap().is_none());
         let mut within = FrameReader::new(Wordless(&[0, 0]), MemoryPool::new(1 << 20));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn frames_come_out_however_their_bytes_come_in() {
+    async fn frames_are_reassembled_from_chunks_of_any_size() {
         let bodies = [vec![1; 8], vec![2; 70_000], vec![3; 9]];
         let sent: Vec<u8> = bodies.iter().flat_map(|body| framed(body)).collect();
         for size in [1, 7, 4096, sent.len()] {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_without_a_header_may_be_short_and_not_long() {
+    async fn raw_frame_has_a_maximum_length_but_no_minimum() {
         let (mut near, mut frames) = reader(1 << 30);
         for body in [&b""[..], b"abc"] {
             near.write_all(&framed(body)).await.unwrap();
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_length_that_lies_takes_no_memory() {
+    async fn false_declared_length_allocates_no_memory() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&(1_i32 << 29).to_be_bytes()).await.unwrap();
         near.write_all(&[0; 100]).await.unwrap();
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_for_a_request_holds_nothing() {
+    async fn idle_connection_holds_no_buffer() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&framed(&vec![0; 500_000])).await.unwrap();
         drop(frames.next(&policy()).await.unwrap());
@@ -321,7 +321,7 @@ mod tests {
 
     /// Sending an occasional byte does not keep a request alive.
     #[tokio::test(start_paused = true)]
-    async fn a_request_that_drips_is_given_up() {
+    async fn request_below_the_minimum_rate_times_out() {
         let (mut near, mut frames) = reader(1 << 30);
         let time = Duration::from_millis(200);
         let policy = FramePolicy { rate: MinRate::new(time, 1_000), ..policy() };
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_waits_for_memory_for_a_while() {
+    async fn frame_times_out_waiting_for_memory() {
         let (mut near, mut frames) = reader(128 << 10);
         near.write_all(&framed(&vec![0; 500_000])).await.unwrap();
         let error = frames.next(&policy()).await.unwrap_err();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_end_within_a_frame_is_told_from_the_end_between_frames() {
+    async fn eof_within_a_frame_is_an_error() {
         let (mut near, mut frames) = reader(1 << 30);
         near.write_all(&framed(&[0; 8])).await.unwrap();
         near.write_all(&[0, 0]).await.unwrap();

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_share_is_given_back() {
+    async fn dropped_share_releases_its_memory() {
         let pool = MemoryPool::new(4 * UNIT);
         let mut share = Share::default();
         pool.cover(&mut share, UNIT).await;
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_small_is_not_counted() {
+    async fn amounts_below_one_unit_are_not_counted() {
         let pool = MemoryPool::new(UNIT);
         let mut share = Share::default();
         pool.cover(&mut share, UNIT - 1).await;

@@ -14,7 +14,7 @@ fn named(name: &str, version: &str) -> ApiVersionsRequest {
 }
 
 #[tokio::test]
-async fn every_version_lists_what_is_offered() {
+async fn every_version_lists_the_supported_apis() {
     let server = Server::start().await;
     let mut client = server.client().await;
     for version in 0..=4 {
@@ -37,7 +37,7 @@ async fn every_version_lists_what_is_offered() {
 }
 
 #[tokio::test]
-async fn software_without_a_name_is_refused() {
+async fn invalid_client_software_name_is_rejected() {
     let server = Server::start().await;
     let mut client = server.client().await;
     for request in [named("", "1"), named("a", ""), named("a b", "1"), named("-a", "1")] {
@@ -50,7 +50,7 @@ async fn software_without_a_name_is_refused() {
 
 /// KIP-511: the response uses the version 0 format, whatever the request's version.
 #[tokio::test]
-async fn a_version_of_another_time_is_answered() {
+async fn unsupported_version_gets_a_version_0_error_response() {
     let server = Server::start().await;
     let mut client = server.client().await;
     for version in [5, 99, -1, i16::MAX] {

@@ -10,7 +10,7 @@ use crate::support::client::{NEVER, SOON, fetch};
 use crate::support::server::Server;
 
 #[tokio::test]
-async fn a_taken_port_is_named() {
+async fn address_in_use_error_names_the_address() {
     let server = Server::start().await;
     let address = server.broker.local_addr();
     let error = server.another(BrokerConfig::new(address)).await.unwrap_err();
@@ -20,7 +20,7 @@ async fn a_taken_port_is_named() {
 
 /// Rules A2 and L9.
 #[tokio::test]
-async fn beyond_loopback_only_in_so_many_words() {
+async fn non_loopback_address_requires_explicit_settings() {
     let server = Server::start().await;
     let wildcard = SocketAddr::from(([0, 0, 0, 0], 0));
     let mut config = BrokerConfig::new(wildcard);

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_fully_understood_is_not_followed() {
+    fn malformed_signals_are_ignored() {
         for data in [
             "",
             "[1]",

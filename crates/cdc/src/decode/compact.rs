@@ -126,7 +126,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(4096))]
 
         #[test]
-        fn it_never_disagrees_with_the_parser(
+        fn compact_reader_never_disagrees_with_the_parser(
             at in 0..UPDATE.len(),
             removed in 0..4_usize,
             inserted in r#"[-0-9e.,:" {}\\\n]{0,2}|null|"(op|db|after|ts_ms|ddl|ddl_inferred)":(null|"c"|1),"#,

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_suppresses_what_is_not_above_its_mark() {
+    fn record_at_or_before_the_lane_mark_is_a_duplicate() {
         let mut marks = DedupState::default();
         marks.advance(&at(1, Some("a"), "05", 3));
         assert!(marks.is_duplicate(&at(1, Some("a"), "05", 3)));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn another_generation_passes_whole() {
+    fn records_of_another_generation_are_never_duplicates() {
         let mut marks = DedupState::default();
         marks.advance(&at(1, Some("a"), "05", 3));
         assert!(!marks.is_duplicate(&at(2, Some("a"), "01", 0)));
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_row_passes_always_and_moves_no_mark() {
+    fn snapshot_row_is_never_a_duplicate_and_moves_no_mark() {
         let mut marks = DedupState::default();
         marks.advance(&at(1, Some("a"), "05", 3));
         let before = marks.clone();

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_the_server_become_numbers() {
+    fn dates_and_times_parse_to_numbers() {
         assert_eq!(date("1970-01-01"), Some(0));
         assert_eq!(date("0044-03-15 BC"), Some(-735_160));
         assert_eq!(date("infinity"), None);
@@ -151,14 +151,14 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn every_day_is_found_again(day in -110_000_000..110_000_000_i128) {
+        fn day_numbers_round_trip(day in -110_000_000..110_000_000_i128) {
             let (year, month, day_of_month) = civil(day);
             prop_assert_eq!(days(year, month, day_of_month), day);
             prop_assert!((1..=12).contains(&month) && (1..=31).contains(&day_of_month));
         }
 
         #[test]
-        fn no_text_makes_it_panic(text in "[-+0-9:. BCinfty]{0,24}") {
+        fn arbitrary_text_does_not_panic(text in "[-+0-9:. BCinfty]{0,24}") {
             let _ = (timestamp(&text), date(&text), zoned_time(&text));
         }
     }

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_catalog_make_no_version() {
+    fn key_flags_from_the_catalog_create_no_version() {
         let mut tables = SchemaHistory::default();
         tables.resolve("t", seen(&["id", "b"]), ("0A", 0));
         let mut uncertain = seen(&["id", "b"]);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_null_stays_known() {
+    fn nullability_carries_over_to_the_next_version() {
         let mut tables = SchemaHistory::default();
         let mut shape = seen(&["id", "b"]);
         shape.columns[1].nullable = false;

@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frontier_holds_in_its_own_order_alone() {
+    fn frontier_applies_only_to_its_own_order() {
         let (id, mut snapshot) = (["ID".to_owned()], Progress::default());
         snapshot.begin(None, None);
         snapshot.reach("A.B", &id, &["7".to_owned()]);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_takes_the_name_of_one_that_is_done_is_not_done() {
+    fn table_renamed_to_a_completed_name_is_still_read() {
         let mut snapshot = Progress::default();
         snapshot.begin(None, None);
         snapshot.finish("S.A");
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_java_connector_what_is_done_stays_done_and_what_is_begun_begins_again() {
+    fn java_connector_progress_keeps_done_tables_and_restarts_others() {
         let block = r#"{"v":1,"complete":false,"tables":{"A.B":{"done":true},"A.C":{"done":false,"frontier":["n:7"]}}}"#;
         let read = Progress::read(Some(block)).unwrap();
         assert!(!read.wants("A.B") && read.wants("A.C") && read.wants("A.D"));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_not_taken_for_complete() {
+    fn invalid_progress_is_an_error() {
         for block in [r#"{"v":2,"complete":true}"#, r#"{"complete":true}"#, r#"{"v":1,"tables":7}"#]
         {
             assert!(Progress::read(Some(block)).is_err());

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_wholly_understood_is_not_followed() {
+    fn unknown_or_malformed_signals_are_rejected() {
         assert_eq!(outcome(r#"{"id":7,"type":"snapshot","data":{"tables":["A.B"]}}"#), "ok");
         assert_eq!(outcome(r#"{"type":"log-state","data":null}"#), "ok");
         assert_eq!(outcome(r#"{"type":"snapshots"}"#), "unknown");

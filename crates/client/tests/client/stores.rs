@@ -18,7 +18,7 @@ async fn takes_each_step_once(mut store: impl Store) {
 }
 
 #[tokio::test]
-async fn a_step_is_taken_once_and_in_its_own_scope() {
+async fn checkpoint_is_saved_once_and_only_in_its_scope() {
     takes_each_step_once(FileStore::new(tempfile::tempdir().unwrap().path())).await;
     takes_each_step_once(Connection::open_in_memory().unwrap()).await;
 }
@@ -42,7 +42,7 @@ async fn a_consumer_can_be_spawned() {
 }
 
 #[tokio::test]
-async fn no_checkpoint_is_saved_of_a_transaction_that_was_rolled_back() {
+async fn rolled_back_transaction_saves_no_checkpoint() {
     let (mut store, step) = (Connection::open_in_memory().unwrap(), step("a", "b"));
     store.enrol(&step.scope).await.unwrap();
     let transaction = store.transaction().unwrap();

@@ -93,7 +93,7 @@ mod tests {
 
     /// The bytes follow Kafka's schemas: `OffsetCommitKey` 1, `OffsetCommitValue` 3 and 1.
     #[test]
-    fn an_offset_has_kafka_s_bytes() {
+    fn offset_record_matches_kafka_encoding() {
         let record = of_offset("g", "t", 3, Some(&offset(None)));
         assert_eq!(record.key, [0, 1, 0, 1, b'g', 0, 1, b't', 0, 0, 0, 3].as_slice());
         let value = [0, 3, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 2, 0, 1, b'm', 0, 0, 0, 0, 0, 0, 0, 1];
@@ -108,7 +108,7 @@ mod tests {
 
     /// `GroupMetadataKey` 2, `GroupMetadataValue` 3.
     #[test]
-    fn a_group_has_kafka_s_bytes() {
+    fn group_record_matches_kafka_encoding() {
         let value = GroupMetadataValue {
             protocol_type: "c".to_owned(),
             generation: 1,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn records_round_trip() {
         for expire_ms in [None, Some(7)] {
             let committed = offset(expire_ms);
             let read = read(of_offset("g", "t", 3, Some(&committed)), 9).unwrap();

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_durable_is_read_back_after_a_kill() {
+    async fn durable_records_are_read_back_after_a_crash() {
         let dir = tempfile::tempdir().unwrap();
         let topic = open(dir.path());
         assert_eq!((all(&topic), topic.existing().is_none()), (vec![], true), "nothing is made");

@@ -139,7 +139,7 @@ mod tests {
     /// The expected bytes are derived by hand from `TransactionLogKey.json` and
     /// `TransactionLogValue.json`.
     #[test]
-    fn a_record_is_kafkas() {
+    fn record_matches_kafka_encoding() {
         let StateRecord { key, value } = record("tx", &ongoing());
         assert_eq!(key[..], [0, 0, 0, 2, b't', b'x']);
         let expected = [
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back() {
+    fn records_round_trip() {
         let stands = ongoing();
         let empty = TransactionMetadata {
             state: TransactionState::Empty,
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_state_is_told_apart() {
+    fn corrupt_value_is_an_error_and_unknown_key_is_skipped() {
         let mut broken = record("tx", &ongoing());
         broken.value = broken.value.map(|value| value.slice(..9));
         assert!(parse(&broken).is_err());

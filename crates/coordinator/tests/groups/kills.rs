@@ -25,7 +25,7 @@ fn lives() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_answered_commit_is_lost() {
+async fn no_acknowledged_commit_is_lost() {
     let mut numbers = Numbers(20_261_130);
     let mut rig = Rig::start().await;
     // The last sent and the last acknowledged offset. Both only increase.

@@ -11,7 +11,7 @@ use highwater_protocol::{
 use crate::rig::{Rig, commit, consumer};
 
 #[tokio::test]
-async fn an_offset_is_given_back_as_it_was_committed() {
+async fn committed_offset_survives_a_crash_unchanged() {
     let rig = Rig::start().await;
     assert_eq!(rig.put("g", 1, 42).await, ErrorCode::NONE);
     let rig = rig.kill().await;
@@ -27,7 +27,7 @@ async fn an_offset_is_given_back_as_it_was_committed() {
 }
 
 #[tokio::test]
-async fn what_may_not_be_committed() {
+async fn invalid_or_over_limit_commits_are_rejected() {
     let settings = GroupSettings { max_offsets: 1, max_groups: 2, ..GroupSettings::default() };
     let rig = Rig::start_with(settings).await;
     let mut request = commit("g", 0, 1);
@@ -63,7 +63,7 @@ fn deletion(topic: &str) -> OffsetDeleteRequest {
 }
 
 #[tokio::test]
-async fn offsets_are_deleted_where_nobody_is_subscribed() {
+async fn offsets_are_deleted_only_for_unsubscribed_topics() {
     let rig = Rig::start().await;
     let deleted = rig.groups().delete_offsets(deletion("t")).answer().await.unwrap();
     assert_eq!(deleted.error_code, ErrorCode::GROUP_ID_NOT_FOUND);
@@ -91,7 +91,7 @@ async fn offsets_are_deleted_where_nobody_is_subscribed() {
 }
 
 #[tokio::test]
-async fn offsets_of_a_deleted_topic_go_with_it() {
+async fn deleting_a_topic_deletes_its_offsets() {
     let rig = Rig::start().await;
     rig.put("g", 0, 5).await;
     rig.put("h", 1, 6).await;
@@ -107,7 +107,7 @@ async fn offsets_of_a_deleted_topic_go_with_it() {
 
 /// KIP-211.
 #[tokio::test]
-async fn what_nobody_reads_any_more_is_forgotten_in_time() {
+async fn unused_offsets_and_groups_expire() {
     let settings = GroupSettings {
         offsets_retention_ms: 1,
         retention_check_interval_ms: 10,
@@ -129,7 +129,7 @@ async fn what_nobody_reads_any_more_is_forgotten_in_time() {
 
 /// Apache Kafka also removes such groups in a periodic check.
 #[tokio::test]
-async fn a_group_that_lost_its_last_offset_goes_with_the_next_round() {
+async fn group_without_offsets_is_removed_at_the_next_expiry_check() {
     let settings = GroupSettings { retention_check_interval_ms: 10, ..GroupSettings::default() };
     let rig = Rig::start_with(settings).await;
     rig.put("g", 0, 5).await;

@@ -5,7 +5,7 @@ use highwater_protocol::{ErrorCode, JoinGroupRequest};
 use crate::rig::{Rig, consumer};
 
 #[tokio::test]
-async fn a_stable_group_goes_on_after_a_kill() {
+async fn stable_group_survives_a_crash() {
     let rig = Rig::start().await;
     let (member_id, generation) = rig.alone(consumer("g", &["t"])).await;
     let rig = rig.kill().await;
@@ -22,7 +22,7 @@ async fn a_stable_group_goes_on_after_a_kill() {
 }
 
 #[tokio::test]
-async fn a_member_that_does_not_come_back_goes_after_its_session() {
+async fn restored_member_expires_after_its_session_timeout() {
     let rig = Rig::start().await;
     rig.alone(consumer("g", &["t"])).await;
     let rig = rig.kill().await;
@@ -33,7 +33,7 @@ async fn a_member_that_does_not_come_back_goes_after_its_session() {
 }
 
 #[tokio::test]
-async fn a_static_member_comes_back_after_a_kill_without_a_rebalance() {
+async fn static_member_rejoins_after_a_crash_without_a_rebalance() {
     let rig = Rig::start().await;
     let one =
         JoinGroupRequest { group_instance_id: Some("one".to_owned()), ..consumer("g", &["t"]) };

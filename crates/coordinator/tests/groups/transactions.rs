@@ -41,7 +41,7 @@ fn seen(rig: &Rig, partition: i32) -> (i64, bool) {
 }
 
 #[tokio::test]
-async fn they_count_once_the_transaction_is_committed() {
+async fn transactional_offsets_take_effect_on_commit() {
     let rig = Rig::start().await;
     rig.put("g", 0, 1).await;
     put(&rig, 0, 2).await;
@@ -56,7 +56,7 @@ async fn they_count_once_the_transaction_is_committed() {
 }
 
 #[tokio::test]
-async fn they_are_gone_once_it_is_aborted() {
+async fn transactional_offsets_are_discarded_on_abort() {
     let rig = Rig::start().await;
     put(&rig, 0, 2).await;
     rig.groups().end_transaction(marker(MarkerKind::Abort)).await.unwrap();
@@ -67,7 +67,7 @@ async fn they_are_gone_once_it_is_aborted() {
 }
 
 #[tokio::test]
-async fn a_commit_written_after_them_outlives_their_marker() {
+async fn later_plain_commit_wins_over_an_earlier_transactional_one() {
     let rig = Rig::start().await;
     put(&rig, 0, 2).await;
     rig.put("g", 0, 3).await;
@@ -78,7 +78,7 @@ async fn a_commit_written_after_them_outlives_their_marker() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_has_ended_takes_no_more() {
+async fn commit_is_rejected_for_an_ended_transaction_or_wrong_generation() {
     let rig = Rig::start().await;
     let ended: StillOpen = Box::new(|| Err(ErrorCode::INVALID_TXN_STATE));
     assert_eq!(send(&rig, pending(0, 2), ended).await, ErrorCode::INVALID_TXN_STATE);

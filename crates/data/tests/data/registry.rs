@@ -105,7 +105,7 @@ fn row() -> SchemaAndValue {
 }
 
 #[tokio::test]
-async fn a_schema_is_registered_once_and_its_id_stands_before_each_value() {
+async fn schema_is_registered_once_and_its_id_prefixes_each_value() {
     let registry = Played::start(vec![Answer::Say(200, r#"{"id":258}"#)], None).await;
     let converter = registry.converter(&[
         ("basic.auth.credentials.source", "USER_INFO"),
@@ -137,7 +137,7 @@ async fn a_schema_is_registered_once_and_its_id_stands_before_each_value() {
 }
 
 #[tokio::test]
-async fn a_schema_that_must_be_there_is_looked_up_under_the_key_of_its_topic() {
+async fn schema_is_looked_up_by_subject_without_auto_registration() {
     let registry = Played::start(vec![Answer::Say(200, r#"{"id":1,"version":2}"#)], None).await;
     let options = registry.options(&[("auto.register.schemas", "false")]);
     let converter = Converter::new("Avro", &options, Role::Key).unwrap();
@@ -147,7 +147,7 @@ async fn a_schema_that_must_be_there_is_looked_up_under_the_key_of_its_topic() {
 }
 
 #[tokio::test]
-async fn the_schema_of_an_id_is_asked_for_once() {
+async fn schema_is_fetched_once_per_id() {
     let answer = r#"{"schema":"{\"type\":\"record\",\"name\":\"Row\",\"namespace\":\"shop\",\"fields\":[{\"name\":\"id\",\"type\":\"int\"}]}"}"#;
     let registry = Played::start(vec![Answer::Say(200, answer)], None).await;
     let converter = registry.converter(&[]);
@@ -165,7 +165,7 @@ async fn the_schema_of_an_id_is_asked_for_once() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_in_the_registrys_words_and_not_repeated() {
+async fn registry_rejection_is_reported_and_not_retried() {
     let body = r#"{"error_code":409,"message":"incompatible with\nan earlier schema"}"#;
     let registry = Played::start(vec![Answer::Say(409, body)], None).await;
     let SchemaAndValue { schema, value } = row();
@@ -179,7 +179,7 @@ async fn a_refusal_is_told_in_the_registrys_words_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_registry_that_cannot_answer_now_is_asked_again() {
+async fn unavailable_registry_is_retried() {
     let busy = Answer::Say(503, "busy");
     let registry =
         Played::start(vec![busy.clone(), busy.clone(), Answer::Say(200, r#"{"id":1}"#)], None)
@@ -195,7 +195,7 @@ async fn a_registry_that_cannot_answer_now_is_asked_again() {
 }
 
 #[tokio::test]
-async fn silence_ends_and_nobody_there_is_told() {
+async fn timeouts_and_connection_failures_are_reported() {
     let registry = Played::start(vec![Answer::Silence], None).await;
     let converter = registry.converter(&[("http.read.timeout.ms", "50"), ("max.retries", "1")]);
     let began = Instant::now();
@@ -213,7 +213,7 @@ async fn silence_ends_and_nobody_there_is_told() {
 }
 
 #[tokio::test]
-async fn the_second_address_is_asked_when_the_first_is_gone() {
+async fn second_url_is_used_when_the_first_is_unreachable() {
     let registry = Played::start(vec![Answer::Say(200, r#"{"id":1}"#)], None).await;
     let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let urls = format!("http://127.0.0.1:{gone}, http://127.0.0.1:{}/", registry.port);
@@ -223,7 +223,7 @@ async fn the_second_address_is_asked_when_the_first_is_gone() {
 }
 
 #[tokio::test]
-async fn a_registry_over_tls_must_have_a_certificate_of_a_trusted_authority() {
+async fn tls_registry_needs_a_trusted_certificate() {
     let made = Certificate::self_signed(&["localhost"]);
     let acceptor = TlsAcceptor::from(made.server_config());
     let registry = Played::start(vec![Answer::Say(200, r#"{"id":1}"#)], Some(acceptor)).await;
@@ -245,7 +245,7 @@ async fn a_registry_over_tls_must_have_a_certificate_of_a_trusted_authority() {
 }
 
 #[test]
-fn options_that_would_change_what_is_written_are_refused() {
+fn invalid_and_unsupported_options_are_rejected() {
     for (key, value) in [
         ("schema.registry.url", ""),
         ("schema.registry.url", "registry:8081"),

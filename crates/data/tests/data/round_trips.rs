@@ -74,7 +74,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn a_value_comes_back_from_json_with_schema(value in any_value(), numeric in any::<bool>()) {
+    fn values_round_trip_through_json_with_schema(value in any_value(), numeric in any::<bool>()) {
         let decimal_format = if numeric { DecimalFormat::Numeric } else { DecimalFormat::Base64 };
         let converter = JsonConverter::new(JsonOptions { decimal_format, ..Default::default() }).unwrap();
         let bytes = converter.from_connect(value.schema.as_ref(), &value.value).unwrap();
@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn a_value_comes_back_from_avro(value in any_value()) {
+    fn values_round_trip_through_avro(value in any_value()) {
         // Unnamed structs all get the same name in Avro, so no Avro schema exists if two of them
         // have different fields.
         if let Ok(avro) = AvroSchema::of(value.schema.as_ref().unwrap()) {
@@ -99,33 +99,33 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_avro_or_refused(bytes in any::<Vec<u8>>(), value in any_value()) {
+    fn avro_decoding_never_panics(bytes in any::<Vec<u8>>(), value in any_value()) {
         if let Ok(avro) = AvroSchema::of(value.schema.as_ref().unwrap()) {
             let _ = avro.decode(&bytes);
         }
     }
 
     #[test]
-    fn a_decimal_comes_back_from_its_text(unscaled in any::<i128>(), scale in -40..40_i32) {
+    fn decimals_round_trip_through_text(unscaled in any::<i128>(), scale in -40..40_i32) {
         let decimal = Decimal { unscaled: unscaled.into(), scale };
         prop_assert_eq!(decimal.to_string().parse(), Ok(decimal));
     }
 
     #[test]
-    fn any_bytes_are_read_or_refused(bytes in any::<Vec<u8>>()) {
+    fn plain_converters_never_panic_on_arbitrary_bytes(bytes in any::<Vec<u8>>()) {
         for class in highwater_data::PLAIN_CONVERTERS {
             let _ = PlainConverter::new(class, &BTreeMap::new()).unwrap().to_connect(Some(&bytes.clone().into()));
         }
     }
 
     #[test]
-    fn a_whole_number_in_a_header_is_that_number(value in any::<i64>()) {
+    fn integers_round_trip_through_header_inference(value in any::<i64>()) {
         let read = infer::parse(&value.to_string());
         prop_assert_eq!(text::of(&read.value).unwrap(), value.to_string());
     }
 
     #[test]
-    fn a_moment_comes_back_from_its_text(ms in -12_000_000_000_000..253_000_000_000_000_i64) {
+    fn timestamps_round_trip_through_date_formats(ms in -12_000_000_000_000..253_000_000_000_000_i64) {
         for pattern in ["yyyy-MM-dd'T'HH:mm:ss.SSSXXX", "yyyyMMddHHmmssSSS", "EEEE, d MMMM yyyy hh:mm:ss a.SSS z"] {
             let format = DateFormat::new(pattern).unwrap();
             let text = format.format(ms).unwrap();
@@ -135,7 +135,7 @@ proptest! {
 }
 
 #[test]
-fn nothing_nests_without_bound() {
+fn nesting_depth_is_bounded() {
     let json =
         JsonConverter::new(JsonOptions { schemas_enable: false, ..Default::default() }).unwrap();
     let deep = "[".repeat(200_000);
@@ -149,14 +149,14 @@ fn nothing_nests_without_bound() {
 }
 
 #[test]
-fn the_words_of_the_json_parser_are_refused() {
+fn serde_json_private_keys_are_rejected() {
     let json =
         JsonConverter::new(JsonOptions { schemas_enable: false, ..Default::default() }).unwrap();
     assert!(json.to_connect(Some(br#"{"$serde_json::private::Number":"7"}"#)).is_err());
 }
 
 #[test]
-fn a_decimal_is_written_as_java_writes_it() {
+fn decimals_are_formatted_as_in_java() {
     for (unscaled, scale, text) in [
         (1, 6, "0.000001"),
         (1, 7, "1E-7"),
@@ -171,7 +171,7 @@ fn a_decimal_is_written_as_java_writes_it() {
 }
 
 #[test]
-fn a_required_field_takes_no_null_and_no_other_type() {
+fn required_field_rejects_null_and_other_types() {
     let fields =
         [("id", Schema::from(Type::Int32)), ("name", Schema::new(Type::String).optional(true))];
     let mut row = Struct::new(&Schema::of_fields(fields)).unwrap();

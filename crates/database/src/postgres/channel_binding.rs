@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_that_of_the_signature() {
+    fn binding_uses_the_hash_function_of_the_signature() {
         let rsa = |kind| certificate(&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, kind]);
         let ecdsa = |kind| certificate(&[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, kind]);
         let len = |certificate: Vec<u8>| server_end_point(&certificate).map(|hash| hash.len());
@@ -89,7 +89,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..64), at in 0_usize..64) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..64), at in 0_usize..64) {
             let mut certificate = certificate(&[0x2a]);
             for (at, byte) in (at..).zip(&bytes) {
                 if let Some(place) = certificate.get_mut(at) {

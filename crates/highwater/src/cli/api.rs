@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_keeps_connects_message_and_our_parts() {
+    fn error_response_keeps_connect_message_and_highwater_fields() {
         let connect = serde_json::json!({"error_code": 404, "message": "Connector x not found"});
         let failure = refusal(StatusCode::NOT_FOUND, &connect, "");
         assert_eq!(failure.exit, Exit::NotFound);
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_cannot_be_trusted_is_so_with_the_way_to_trust() {
+    async fn tls_handshake_failure_suggests_ca_file() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_connects_and_does_not_answer_is_not_taken_for_nobody() {
+    async fn silent_server_is_distinguished_from_unreachable_server() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let cli = Cli::parse_from(["highwater", "--url", &url, "doctor"]);

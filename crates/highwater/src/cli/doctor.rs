@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_server_it_looks_at_settings_and_folder() {
+    fn offline_doctor_checks_settings_and_data_folder() {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("highwater.toml");
         let flags =
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_are_taken_have_the_codes_of_a_start() {
+    fn addresses_in_use_report_the_startup_error_codes() {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("highwater.toml");
         let taken = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_offsets_one_is_named_by_its_partition_or_is_made() {
+    fn partition_selects_an_offset_or_creates_one() {
         let at = |topic: &str, partition: i32| json!({ "kafka_partition": partition, "kafka_topic": topic });
         let entry = |topic, partition| json!({ "partition": at(topic, partition), "offset": { "kafka_offset": 7 } });
         let entries = || vec![entry("a", 0), entry("a", 1), entry("b", 0)];
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_not_there_cannot_be_removed() {
+    fn removing_a_missing_field_is_a_usage_error() {
         let entry = json!({ "partition": {}, "offset": {} });
         assert_eq!(edited(entry, &[], &["lsn".to_owned()]).unwrap_err().exit, Exit::Usage);
     }

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_be_a_secret_is_masked() {
+    fn possible_secrets_are_masked() {
         for (key, value) in [
             ("database.password", "hush"),
             ("confluent.license", "hush"),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_given_by_reference_is_not_judged() {
+    fn only_values_given_by_reference_skip_validation() {
         let verdict = |value| {
             let mut new = Translation::default();
             new.set("key", value);

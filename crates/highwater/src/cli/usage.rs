@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_word_is_named_with_the_nearest_and_the_help() {
+    fn misspelled_subcommand_suggests_the_nearest_one_and_help() {
         let failure = refused(&["highwater", "connector", "lst"]);
         assert!(
             failure.what.contains("'lst'") && failure.what.contains("'list'"),
@@ -111,21 +111,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_argument_is_named() {
         let failure = refused(&["highwater", "connector", "show"]);
         assert_eq!(failure.what, "the following required arguments were not provided: <NAME>");
         assert_eq!(failure.remedy, "highwater connector show --help");
     }
 
     #[test]
-    fn a_value_that_does_not_fit_leads_to_the_help_of_its_command() {
+    fn invalid_value_points_to_the_help_of_its_command() {
         let failure = refused(&["/bin/highwater", "user", "add", "--role", "king", "ann"]);
         assert!(failure.what.ends_with("[possible values: view, operate, admin]"));
         assert_eq!(failure.remedy, "highwater user add --help");
     }
 
     #[test]
-    fn json_is_recognised_however_it_is_asked_for() {
+    fn both_forms_of_output_json_are_recognized() {
         let asked = |words: &[&str]| {
             output(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>())
         };

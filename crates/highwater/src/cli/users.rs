@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn users_come_change_and_go() {
+    fn user_is_added_changed_and_removed() {
         let (dir, source) = of("correct horse\n");
         let file = UsersFile::new(dir.path().join("users.toml"));
         add(&file, &asked("ann", source)).unwrap();
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_password_is_refused_and_not_quoted() {
+    fn short_password_is_rejected_and_not_echoed() {
         let (dir, source) = of("s3cret\n");
         let file = UsersFile::new(dir.path().join("users.toml"));
         let refused = add(&file, &asked("ann", source)).unwrap_err();

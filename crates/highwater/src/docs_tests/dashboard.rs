@@ -101,7 +101,7 @@ fn problems(all: &[Metric], expression: &str, legend: &str) -> Vec<String> {
 }
 
 #[test]
-fn names_are_found_in_expressions() {
+fn metrics_and_labels_are_extracted_from_expressions() {
     let found = named(
         "sum by (connector, le) (rate(highwater_x_bucket{job=~\"a{b=1}\",state!=\"c\"}[$__rate_interval]))",
     );
@@ -112,7 +112,7 @@ fn names_are_found_in_expressions() {
 }
 
 #[test]
-fn a_name_that_is_not_in_the_reference_is_told() {
+fn unknown_metric_or_label_is_reported() {
     let all = crate::docs_tests::metrics_reference::described();
     let fine = "rate(highwater_task_commit_seconds_bucket{connector=\"a\"}[5m])";
     assert_eq!(problems(&all, fine, "{{le}} {{task}}"), Vec::<String>::new());
@@ -124,7 +124,7 @@ fn a_name_that_is_not_in_the_reference_is_told() {
 }
 
 #[test]
-fn the_dashboard_names_only_what_the_reference_names() {
+fn dashboard_uses_only_documented_metrics() {
     let all = crate::docs_tests::metrics_reference::described();
     let board = dashboard();
     let panels = board["panels"].as_array().unwrap();
@@ -146,7 +146,7 @@ fn the_dashboard_names_only_what_the_reference_names() {
 
 /// Checks the fields that Grafana needs to import a dashboard.
 #[test]
-fn the_dashboard_has_the_form_of_one() {
+fn dashboard_has_a_valid_structure() {
     let board = dashboard();
     assert!(board["id"].is_null(), "an id is the importing server's to give");
     assert!(board["uid"].is_string() && board["title"].is_string());

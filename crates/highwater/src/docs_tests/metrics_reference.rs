@@ -63,7 +63,7 @@ pub(crate) fn described() -> Vec<Metric> {
 }
 
 #[test]
-fn the_metrics_reference_says_what_the_code_says() {
+fn metrics_reference_matches_the_code() {
     let rows: String = described()
         .iter()
         .map(|Metric { name, kind, meaning }| format!("| `{name}` | {kind} | {meaning} |\n"))

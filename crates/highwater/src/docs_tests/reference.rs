@@ -95,7 +95,7 @@ fn client_table(fate: Fate) -> String {
 }
 
 #[test]
-fn the_reference_of_client_overrides_says_what_the_code_says() {
+fn client_overrides_reference_matches_the_code() {
     let page = page().with_file_name("client-overrides.md");
     let text = std::fs::read_to_string(&page).expect("the reference is there");
     let fresh = with_section(&text, "honoured", &honoured_table());
@@ -122,7 +122,7 @@ fn implemented(
 }
 
 #[test]
-fn the_reference_of_debeziums_keys_says_what_the_code_says() {
+fn debezium_keys_reference_matches_the_code() {
     let (restricted, ignored) = debezium_classes();
     holds_unimplemented("debezium.md", (&restricted, &ignored));
 }
@@ -195,7 +195,7 @@ fn with_database_sources(page: &str) -> String {
 }
 
 #[test]
-fn the_configuration_reference_says_what_the_code_says() {
+fn configuration_reference_matches_the_code() {
     let page_text = std::fs::read_to_string(page()).expect("the reference is there");
     let server = crate::settings::definition();
     let fresh = with_section(&page_text, "server keys", &table(server.keys()));

@@ -91,7 +91,7 @@ fn without_obvious_arguments(help: &str) -> String {
 }
 
 #[test]
-fn the_command_reference_says_what_help_says() {
+fn command_reference_matches_help_output() {
     let mut page = Reference { text: HEAD.to_owned(), first_use: HashMap::new() };
     page.add(&Cli::command(), "highwater");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/command-line.md");

@@ -61,7 +61,7 @@ fn example(keys: &[ConfigKey]) -> String {
 
 /// Uncommenting any key must yield a key that the server accepts.
 #[test]
-fn every_key_of_the_example_is_one() {
+fn example_keys_match_the_server_keys() {
     let definition = crate::settings::definition();
     let text = example(definition.keys());
     let open = |line: &str| match line.strip_prefix('#') {

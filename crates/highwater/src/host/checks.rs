@@ -132,20 +132,20 @@ mod tests {
     }
 
     #[test]
-    fn space_is_short_before_it_is_gone() {
+    fn low_space_is_a_warning_before_it_is_an_error() {
         assert_eq!(severity(20 << 10), None);
         assert_eq!(severity(4 << 10), Some(Severity::Warning));
         assert_eq!(severity(100), Some(Severity::Error));
     }
 
     #[test]
-    fn slow_syncs_are_found() {
+    fn slow_fsync_is_reported() {
         assert_eq!(of_sync(Duration::from_millis(3)), None);
         assert!(of_sync(Duration::from_millis(80)).unwrap().what.contains("80 ms"));
     }
 
     #[test]
-    fn a_folder_is_left_as_it_was() {
+    fn fsync_probe_leaves_no_file_behind() {
         let folder = tempfile::tempdir().unwrap();
         assert!(sync_time(folder.path()).is_ok());
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_taken_is_named_with_its_flag() {
+    fn address_in_use_is_reported_with_its_flag() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let code = |error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => "X_TAKEN",

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_shares_and_no_limit() {
+    fn parses_bytes_percentages_and_no_limit() {
         for (text, limit) in [
             ("80%", Some(DiskQuota::Percent(80))),
             ("1048576", Some(DiskQuota::Bytes(LEAST))),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_of_the_volume() {
+    fn percentage_is_relative_to_the_volume_size() {
         let dir = std::env::temp_dir();
         let all = DiskQuota::Percent(100).bytes(&dir).unwrap().unwrap();
         let half = DiskQuota::Percent(50).bytes(&dir).unwrap().unwrap();

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_leave_files_to_the_log() {
+    fn connection_limit_leaves_descriptors_for_the_log() {
         assert_eq!(OpenFiles(20_000).connections("k", 10_000, 2), 10_000);
         assert_eq!(OpenFiles(1_024).connections("k", 10_000, 2), 512);
         assert_eq!(OpenFiles(u64::MAX).connections("k", 10_000, 2), 10_000);
@@ -78,13 +78,13 @@ mod tests {
     }
 
     #[test]
-    fn few_files_are_found() {
+    fn low_open_file_limit_is_reported() {
         assert!(OpenFiles(1_024).few().unwrap().what.contains("1024 files"));
         assert_eq!(OpenFiles(1 << 20).few(), None);
     }
 
     #[test]
-    fn what_was_claimed_is_granted() {
+    fn claim_raises_the_soft_limit_to_the_hard_limit() {
         let claimed = OpenFiles::claim().limit();
         assert_eq!(claimed, OpenFiles::granted().limit());
         assert_eq!(claimed, getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX));

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_datagram_says_it() {
+    fn notification_is_sent_as_one_datagram() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let manager = UnixDatagram::bind(&path).unwrap();

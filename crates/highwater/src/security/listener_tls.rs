@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_ends_is_told_in_time() {
+    fn expiring_certificate_is_reported_in_advance() {
         let found = |left| {
             let at = 1_000_000_000;
             ending("--kafka-tls-cert", at + left, at).map(|finding| finding.severity)

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn another_sites_page_changes_nothing_and_opens_no_stream() {
+    fn cross_origin_changes_and_streams_are_rejected() {
         let host = ("host", "127.0.0.1:8083");
         let foreign = ("origin", "http://evil.example");
         assert_eq!(decide(Method::GET, &[host, foreign]), Ok(()));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_takes_a_merge_patch() {
+    fn only_stream_routes_accept_merge_patch() {
         let patch = [
             ("host", "localhost"),
             ("content-length", "2"),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_json() {
+    fn request_body_must_be_json() {
         let host = ("host", "localhost");
         let length = ("content-length", "2");
         let json = ("content-type", "application/json; charset=utf-8");

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_header_makes_no_change_a_read() {
+    fn upgrade_header_does_not_turn_a_change_into_a_read() {
         for method in [Method::POST, Method::PATCH, Method::DELETE] {
             let path = "/services/v2/stream/s";
             assert_eq!(asked(&method, path, true), asked(&method, path, false));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn every_route_is_for_the_roles_that_the_table_says() {
+    fn every_route_requires_its_listed_role() {
         for (method, path, least) in TABLE {
             let asked = of(method, path);
             assert_eq!(asked == Asked::Nothing, *least == Everybody, "{method} {path}");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_logs_in_everybody_may() {
+    fn every_route_is_allowed_without_authentication() {
         let access = Access::open();
         let everybody = access.everybody().unwrap();
         for (method, path, _) in TABLE {
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_reaches_its_connector_by_whatever_escapes_it_is_named() {
+    fn grant_matches_a_percent_encoded_connector_name() {
         let user = |grant: &str| User {
             name: "u".to_owned(),
             role: None,
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_are_read_or_left() {
+    fn valid_escapes_are_decoded_and_invalid_ones_are_kept() {
         assert_eq!(decoded("a%2Fb%c3%A9"), "a/bé");
         for odd in ["%", "%2", "%zz", "%ff", "a%"] {
             assert_eq!(decoded(odd), odd);

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn copies_are_made_for_this_machine_alone() {
+    async fn backup_requests_are_accepted_only_over_loopback() {
         use tower_service::Service as _;
         let mut router = Router::new()
             .route("/", get(async || "made"))
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_lies_below_wherever_links_lead() {
+    fn containment_check_resolves_symbolic_links() {
         let dir = tempfile::tempdir().unwrap();
         let (root, outside) = (dir.path().join("root"), dir.path().join("outside"));
         std::fs::create_dir_all(root.join("in")).unwrap();

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unclean_stop_is_said() {
+    fn recovery_summary_reports_intact_or_damaged_partitions() {
         assert_eq!(found(&Opening::default()), "new");
         assert_eq!(whole_log(0, 0, 0), None);
         assert_eq!(whole_log(4, 0, 0).as_deref(), Some("all acknowledged records are intact"));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_commands_need_beside_is_named() {
+    fn banner_names_the_required_tls_and_login_flags() {
         let needs = |secure, login| {
             let said = said(DEFAULT_HTTP, secure, login);
             (said.contains("--ca-file"), said.contains("--token-file"))
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_name_the_server_where_it_is_not_at_the_default() {
+    fn example_commands_include_url_for_a_non_default_address() {
         assert!(!commands("http", DEFAULT_HTTP).contains("--url"));
         let other = commands("http", "127.0.0.1:1");
         assert!(other.lines().all(|line| line.contains("--url http://127.0.0.1:1")), "{other}");

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_described_without_its_password() {
+    fn cluster_description_omits_the_password() {
         let sasl = Sasl {
             mechanism: Mechanism::ScramSha512,
             username: "app".to_owned(),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waiting_does_not_mend_is_not_waited_for() {
+    fn only_transient_errors_are_retried() {
         let away = KafkaError::Unreachable { bootstrap: String::new(), detail: String::new() };
         let old = KafkaError::Unsupported { what: String::new() };
         let denied = KafkaError::Authentication { detail: String::new() };

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_says_what_it_does_or_waits_for() {
+    fn component_reports_its_activity_or_what_it_waits_for() {
         let parts = parts(Phase::Log, &log_text(Phase::Log, 3, 17), "", "");
         assert_eq!(parts[0].what, "recovering, 3 of 17 partitions are open");
         assert_eq!(parts[2].what, "waiting for the log");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_is_waited_for_is_named_with_the_reason() {
+    fn waiting_for_kafka_is_reported_with_the_reason() {
         let readiness = Readiness::new();
         readiness.wait_for("no broker at a:1 answered".to_owned());
         let what = readiness.what();
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_not_ready_refuses_with_the_reason() {
+    fn unready_server_responds_503_with_the_reason() {
         let readiness = Readiness::new();
         assert_eq!(readiness.answer().status(), StatusCode::SERVICE_UNAVAILABLE);
         readiness.enter(Phase::Worker);

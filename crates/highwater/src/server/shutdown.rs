@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_hangs_is_named_and_the_rest_still_stops() {
+    async fn hung_component_is_reported_and_the_rest_still_stop() {
         let mut stopping = Stopping::within(Duration::from_secs(3));
         let began = Instant::now();
         stopping.part("the worker", std::future::pending()).await;
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_in_time_is_well() {
+    async fn shutdown_within_the_timeout_succeeds() {
         let mut stopping = Stopping::within(Duration::from_secs(3));
         stopping.part("streams", tokio::time::sleep(Duration::from_secs(2))).await;
         assert!(stopping.done().is_ok());

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_known_by_where_it_is_reached() {
+    fn worker_id_is_derived_from_the_advertised_url() {
         let http = "127.0.0.1:8083".parse().unwrap();
         for (given, url, id, host) in [
             (&[][..], "http://127.0.0.1:8083", "127.0.0.1:8083", None),
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_by_its_key() {
+    fn invalid_setting_is_rejected_with_its_key() {
         for (given, key) in [
             ((URL, "b.example:2"), URL),
             ((URL, "ftp://b"), URL),

@@ -692,7 +692,7 @@ mod tests {
     }
 
     #[test]
-    fn connectors_open_no_file_unless_a_folder_apart_from_the_log_is_named() {
+    fn allowed_paths_default_to_none_and_cannot_overlap_the_log() {
         assert!(with(ServerFlags::default(), "").unwrap().allowed_paths.is_empty());
         let of = |paths: &str| format!("data_dir = '/a/log'\nworker.allowed_paths = [{paths}]");
         let settings = with(ServerFlags::default(), &of("'/srv/in', '/srv/out'")).unwrap();
@@ -714,7 +714,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_loopback_is_refused_unless_asked_for() {
+    fn non_loopback_listener_requires_an_explicit_opt_in() {
         assert!(
             with(flags("0.0.0.0:9092"), "").unwrap_err().what.contains("not a loopback address")
         );
@@ -730,7 +730,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_loopback_takes_tls_and_users() {
+    fn non_loopback_listener_is_allowed_with_tls_and_users() {
         let file = |guard: &str| format!("[kafka]\nlisten = '192.0.2.1:9092'\n{guard}");
         let whole = "tls.cert = 'c'\ntls.key = 'k'\n[access]\nusers_file = 'u'";
         assert!(with(ServerFlags::default(), &file(whole)).is_ok());
@@ -743,7 +743,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guard_that_does_not_hold_together_is_named_by_its_key() {
+    fn inconsistent_security_settings_are_rejected_with_their_key() {
         for (file, parts) in [
             ("[kafka.tls]\ncert = 'c'", ["kafka.tls.cert", "requires kafka.tls.key"]),
             ("[kafka.tls]\nkey = 'k'", ["kafka.tls.key", "requires kafka.tls.cert"]),
@@ -783,13 +783,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_named_with_the_nearest_right_one() {
+    fn unknown_key_is_rejected_with_a_suggestion() {
         let what = refusal("[kafka]\nlistn = '127.0.0.1:1'");
         assert!(what.contains("kafka.listn is not known; did you mean kafka.listen?"), "{what}");
     }
 
     #[test]
-    fn a_wrong_value_is_said_with_its_key_what_it_is_and_what_it_must_be() {
+    fn invalid_value_error_has_the_key_value_and_expected_form() {
         for (file, parts) in [
             ("[kafka]\nlisten = 9092", ["kafka.listen", "9092", "such as 127.0.0.1:9092"]),
             ("insecure_listen = 'yes'", ["insecure_listen", "yes", "true or false"]),
@@ -813,13 +813,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_toml_is_refused_by_line_without_quoting_it() {
+    fn invalid_toml_is_reported_by_line_without_quoting_it() {
         let what = refusal("data_dir = 'a'\npassword = s3cret s3cret\n");
         assert!(what.contains("line 2") && !what.contains("s3cret"), "{what}");
     }
 
     #[test]
-    fn apache_kafka_takes_the_place_of_the_embedded_log() {
+    fn apache_kafka_replaces_the_embedded_log() {
         let flags = || ServerFlags { kafka: Some("a:1,b:2".to_owned()), ..ServerFlags::default() };
         let settings = with(flags(), "").unwrap();
         assert_eq!(settings.apache.as_ref().unwrap().addresses, "a:1,b:2");
@@ -838,7 +838,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_and_transactions_have_the_coordinators_bounds_unless_others_are_set() {
+    fn coordinator_settings_have_defaults_and_can_be_overridden() {
         let ours = |file: &str| with(ServerFlags::default(), file).unwrap().coordinators;
         assert_eq!(ours(""), CoordinatorConfig::default());
         let set = ours(
@@ -851,14 +851,14 @@ mod tests {
     }
 
     #[test]
-    fn two_listeners_on_one_address_are_refused() {
+    fn two_listeners_on_one_address_are_rejected() {
         let what = refusal("[kafka]\nlisten = '127.0.0.1:8083'");
         assert!(what.contains("--kafka-listen and --http-listen"), "{what}");
     }
 
     /// Rule T5: any file content yields either settings or an error.
     #[test]
-    fn any_file_is_settings_or_an_error() {
+    fn arbitrary_settings_file_never_panics() {
         use highwater_fuzz::trial::{Memory, Trial};
         use highwater_fuzz::{Entry, corpus};
         fn run(input: &[u8]) {

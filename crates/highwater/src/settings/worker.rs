@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn converters_are_those_of_kafka_connect_unless_others_are_set() {
+    fn converters_default_to_those_of_kafka_connect() {
         assert_eq!(read(&[]), Ok(DefaultConverters::default()));
         let set = read(&[(VALUE.class, "Json"), (VALUE.options, "schemas.enable=false")]).unwrap();
         assert_eq!(
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_converter_is_named_by_its_key() {
+    fn converter_problem_is_reported_under_its_key() {
         for (pairs, key) in [
             (&[(KEY.class, "no.Such")][..], KEY.class),
             (&[(KEY.options, "schemas.enable")], KEY.options),

@@ -28,7 +28,7 @@ fn refused(mut command: Command) -> (Option<i32>, String) {
 }
 
 #[test]
-fn it_runs_over_tls_as_a_user_once_that_user_may() {
+fn server_runs_over_sasl_ssl_once_its_user_has_acls() {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let node =
         KafkaNode::start(&["security=sasl_ssl", &format!("authorizer.class.name={authorizer}")]);
@@ -69,7 +69,7 @@ fn it_runs_over_tls_as_a_user_once_that_user_may() {
 }
 
 #[test]
-fn a_cluster_that_is_away_is_waited_for_and_the_reason_is_told() {
+fn unreachable_cluster_is_awaited_and_the_reason_is_reported() {
     let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut command = highwater(&["server", "--kafka", &dead.to_string(), "--http-listen"]);
@@ -90,7 +90,7 @@ fn a_cluster_that_is_away_is_waited_for_and_the_reason_is_told() {
 }
 
 #[test]
-fn what_only_the_embedded_log_has_is_refused_by_name() {
+fn embedded_log_settings_are_rejected_with_kafka() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = serve("127.0.0.1:1", None);
     command.arg("--data-dir").arg(folder.path()).args(["--kafka-listen", "127.0.0.1:0"]);
@@ -114,7 +114,7 @@ fn get(address: &str, path: &str) -> String {
 }
 
 #[test]
-fn the_doctor_finds_topics_that_do_not_keep_what_is_written() {
+fn doctor_reports_unsafe_state_topic_settings() {
     let node = KafkaNode::start(&[]);
     let make = |name: &str, more: &[&str]| {
         node.tool(&[&["kafka-topics", "--create", "--topic", name], more].concat());

@@ -138,7 +138,7 @@ async fn filled(place: &Place) -> Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_goes_on_after_backup_wipe_and_restore_without_gap_or_double() {
+async fn checkpoint_resumes_after_restore_without_gaps_or_duplicates() {
     let place = Place::new();
     let server = filled(&place).await;
     let checkpoint = place.text("checkpoint");
@@ -175,7 +175,7 @@ async fn a_checkpoint_goes_on_after_backup_wipe_and_restore_without_gap_or_doubl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_topic_comes_back_into_the_running_server_and_a_checkpoint_with_it() {
+async fn deleted_topic_is_restored_online_and_its_checkpoint_resumes() {
     let place = Place::new();
     let server = filled(&place).await;
     let checkpoint = place.text("checkpoint");
@@ -200,7 +200,7 @@ async fn a_deleted_topic_comes_back_into_the_running_server_and_a_checkpoint_wit
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_damaged_half_done_or_not_allowed_is_refused_by_name() {
+async fn damaged_unfinished_or_forbidden_backups_are_rejected() {
     let place = Place::new();
     let server = filled(&place).await;
     let (data, outside) = (place.text("data"), place.text("outside"));

@@ -50,7 +50,7 @@ fn read_until(server: &Server, topic: &str, last: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_choice_is_stored_and_cannot_change_after_an_offset() {
+async fn debezium_defaults_is_stored_and_cannot_change_after_an_offset() {
     let (name, client) = PostgresServer::shared().database().await;
     let tables =
         "CREATE TABLE t (id int PRIMARY KEY, day date); INSERT INTO t VALUES (1, '1970-01-08');

@@ -205,7 +205,7 @@ fn power_losses() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_or_read_survives_power_losses() {
+async fn acknowledged_or_read_records_survive_power_losses() {
     let disk = Disk::new();
     let mut known = Records::new();
     for number in 0..power_losses() {
@@ -242,7 +242,7 @@ async fn what_was_acknowledged_or_read_survives_power_losses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_forgets_what_was_synced_is_noticed() {
+async fn test_detects_a_disk_that_ignores_fsync() {
     for ignored in ["files", "folders"] {
         let disk = Disk::new();
         let known = life(&disk, 1, ignored).await;
@@ -251,7 +251,7 @@ async fn a_disk_that_forgets_what_was_synced_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_reads_on_and_takes_records_again() {
+async fn full_disk_rejects_writes_serves_reads_and_recovers() {
     // Fail preallocation, a partly written batch or index, and the creation of a segment.
     for call in ["allocate", "allocate write", "create"] {
         let disk = Disk::new();

@@ -107,7 +107,7 @@ fn input(dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn a_source_that_is_killed_leaves_no_line_out_and_repeats_only_its_last_ones() {
+fn killed_source_loses_no_line_and_repeats_only_its_last_ones() {
     const LIVES: usize = 4;
     const LINES: usize = 20_000;
     let folder = tempfile::tempdir().unwrap();
@@ -144,7 +144,7 @@ fn a_source_that_is_killed_leaves_no_line_out_and_repeats_only_its_last_ones() {
 }
 
 #[test]
-fn files_elsewhere_and_standard_streams_are_refused() {
+fn disallowed_paths_and_standard_streams_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let server = Server::with_files(dir);
@@ -162,7 +162,7 @@ fn files_elsewhere_and_standard_streams_are_refused() {
 }
 
 #[test]
-fn a_file_that_is_cut_stops_its_source_by_name() {
+fn truncated_file_stops_the_source_with_file_truncated() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let server = Server::with_files(dir);
@@ -204,7 +204,7 @@ fn whole(path: &Path) -> (Vec<usize>, usize) {
 }
 
 #[test]
-fn a_file_goes_through_a_topic_into_a_file_whatever_is_killed() {
+fn file_is_copied_through_a_topic_across_kills() {
     const LIVES: usize = 4;
     const LINES: usize = 20_000;
     let folder = tempfile::tempdir().unwrap();
@@ -249,7 +249,7 @@ fn a_file_goes_through_a_topic_into_a_file_whatever_is_killed() {
 }
 
 #[test]
-fn a_sink_has_as_many_tasks_as_it_may_and_pauses() {
+fn sink_runs_tasks_max_tasks_and_can_be_paused() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
     let server = Server::with_files(dir);
@@ -298,7 +298,7 @@ fn a_sink_has_as_many_tasks_as_it_may_and_pauses() {
 }
 
 #[test]
-fn tasks_are_measured_and_their_series_end_with_them() {
+fn task_metrics_are_reported_and_removed_with_the_connector() {
     const LINES: usize = 1_000;
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -364,7 +364,7 @@ fn piped(dir: &Path, sink: serde_json::Value) -> Server {
 
 /// A stopped static member and a killed member both stay in the group until their session expires.
 #[test]
-fn while_a_sinks_group_has_members_its_offsets_are_not_changed_and_it_is_said_for_how_long() {
+fn sink_offset_change_is_rejected_while_its_group_has_members() {
     const OFFSETS: &str = "/connectors/out/offsets";
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -393,7 +393,7 @@ fn while_a_sinks_group_has_members_its_offsets_are_not_changed_and_it_is_said_fo
 }
 
 #[test]
-fn a_stopped_sinks_offsets_are_changed_and_a_paused_one_is_restarted() {
+fn stopped_sink_offsets_can_change_and_a_paused_sink_can_restart() {
     const OFFSETS: &str = "/connectors/out/offsets";
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();

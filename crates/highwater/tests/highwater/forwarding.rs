@@ -159,7 +159,7 @@ async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16
 }
 
 #[tokio::test]
-async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_others() {
+async fn requests_are_forwarded_over_mutual_tls_as_the_caller() {
     let bench = Bench::start();
     let (one, two) = (bench.server("host", &WHOLE), bench.server("host", &WHOLE));
     // One server leads, and the other forwards to it. First, a caller with a token.
@@ -213,7 +213,7 @@ async fn requests_go_on_over_mutual_tls_as_who_asked_and_nobody_else_speaks_for_
 }
 
 #[tokio::test]
-async fn what_cannot_be_brought_there_safely_is_refused_by_name() {
+async fn request_that_cannot_be_forwarded_securely_is_rejected() {
     let bench = Bench::start();
     // The first server is the leader.
     let leader = bench.server("host", &WHOLE);
@@ -257,7 +257,7 @@ async fn what_cannot_be_brought_there_safely_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_certificate_nobody_vouches_for_is_told_nothing() {
+async fn nothing_is_forwarded_to_a_leader_with_an_untrusted_certificate() {
     let bench = Bench::start();
     let _leader = bench.server("other-host", &WHOLE);
     let follower = bench.server("host", &WHOLE);
@@ -268,7 +268,7 @@ async fn a_leader_whose_certificate_nobody_vouches_for_is_told_nothing() {
 }
 
 #[test]
-fn files_for_calling_others_are_tried_before_the_start() {
+fn forwarding_tls_files_are_checked_before_startup() {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("highwater.toml");
     let refused = |more: &str| {

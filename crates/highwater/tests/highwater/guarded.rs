@@ -92,7 +92,7 @@ fn certificates(folder: &Path) {
 }
 
 #[test]
-fn users_come_in_and_the_server_works_behind_the_guard() {
+fn users_authenticate_and_the_server_works_with_security_enabled() {
     let guarded = Guarded::start();
     let (ann, root) = (Some(("ann", "secret of ann")), Some(("root", "secret of root")));
 
@@ -132,7 +132,7 @@ fn users_come_in_and_the_server_works_behind_the_guard() {
 }
 
 #[test]
-fn users_or_certificates_that_cannot_be_read_start_nothing() {
+fn unreadable_users_or_certificates_prevent_startup() {
     let folder = tempfile::tempdir().unwrap();
     certificates(folder.path());
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();

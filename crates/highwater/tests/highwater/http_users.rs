@@ -183,7 +183,7 @@ fn filled(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn every_route_is_for_the_roles_that_the_table_says() {
+async fn every_route_requires_its_listed_role() {
     let guarded = Guarded::start();
     let admin = format!("Bearer {}", guarded.token("admin"));
     let (status, document) = guarded.ask("get", "/openapi.json", Some(&admin)).await;
@@ -295,7 +295,7 @@ async fn shown(guarded: &Guarded, admin: &str) -> Value {
 }
 
 #[tokio::test]
-async fn whoever_may_not_do_something_may_not_in_any_disguise_of_it() {
+async fn denied_request_stays_denied_with_disguised_path_or_method() {
     let guarded = Guarded::start();
     let token = |role| format!("Bearer {}", guarded.token(role));
     let admin = token("admin");
@@ -351,7 +351,7 @@ async fn whoever_may_not_do_something_may_not_in_any_disguise_of_it() {
 }
 
 #[tokio::test]
-async fn commands_log_in_by_token_password_or_certificate_and_no_secret_is_told() {
+async fn commands_log_in_by_token_password_or_certificate_and_leak_no_secret() {
     let guarded = Guarded::start();
     let file = |name: &str| guarded.path(name).to_str().unwrap().to_owned();
     let list: &[&str] = &["connector", "list"];

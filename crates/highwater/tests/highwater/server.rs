@@ -62,7 +62,7 @@ fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn it_says_where_it_is_and_stops_when_asked() {
+fn server_prints_its_addresses_and_stops_on_sigterm() {
     let folder = tempfile::tempdir().unwrap();
     let data_dir = folder.path().join("new").join("data");
     let server = Server::start(&data_dir);
@@ -91,7 +91,7 @@ fn announced(data_dir: &Path) -> String {
 }
 
 #[test]
-fn it_says_how_the_log_was_found() {
+fn banner_reports_a_new_recovered_or_cleanly_closed_log() {
     let folder = tempfile::tempdir().unwrap();
     assert!(announced(folder.path()).contains("new"));
     let after_kill = announced(folder.path());
@@ -102,7 +102,7 @@ fn it_says_how_the_log_was_found() {
 }
 
 #[test]
-fn peers_that_hang_do_not_keep_it_from_stopping() {
+fn stalled_peers_do_not_block_shutdown() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let mut http = TcpStream::connect(server.url.strip_prefix("http://").unwrap()).unwrap();
@@ -151,7 +151,7 @@ fn with_a_source_that_hangs(folder: &Path, bound: u32) -> (Server, TcpListener, 
 }
 
 #[test]
-fn a_start_that_is_refused_leaves_the_log_closed() {
+fn failed_startup_closes_the_log_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     assert!(Server::start(folder.path()).terminate());
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -163,14 +163,14 @@ fn a_start_that_is_refused_leaves_the_log_closed() {
 }
 
 #[test]
-fn a_source_that_hangs_does_not_keep_it_from_stopping() {
+fn hung_source_does_not_block_shutdown() {
     let folder = tempfile::tempdir().unwrap();
     let (server, _database, _) = with_a_source_that_hangs(folder.path(), 30_000);
     assert_eq!(server.ends_after(&["TERM"]), Some(0));
 }
 
 #[test]
-fn a_stop_that_takes_longer_than_its_bound_is_told_and_loses_nothing() {
+fn shutdown_timeout_is_reported_and_the_log_closes_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     let (server, _database, errors) = with_a_source_that_hangs(folder.path(), 1_000);
     assert_eq!(server.ends_after(&["INT"]), Some(1));
@@ -181,7 +181,7 @@ fn a_stop_that_takes_longer_than_its_bound_is_told_and_loses_nothing() {
 }
 
 #[test]
-fn a_second_signal_ends_it_at_once() {
+fn second_signal_ends_the_server_immediately() {
     let folder = tempfile::tempdir().unwrap();
     let (server, _database, errors) = with_a_source_that_hangs(folder.path(), 600_000);
     assert_eq!(server.ends_after(&["TERM", "TERM"]), Some(1));
@@ -189,7 +189,7 @@ fn a_second_signal_ends_it_at_once() {
 }
 
 #[test]
-fn log_lines_in_json_bear_the_connectors_name_and_no_secret() {
+fn json_log_lines_have_the_connector_name_and_no_secret() {
     let folder = tempfile::tempdir().unwrap();
     let (config, errors) = (folder.path().join("shop.json"), folder.path().join("errors"));
     let mut command = serve(&folder.path().join("data"), "127.0.0.1:0", "127.0.0.1:0");
@@ -217,7 +217,7 @@ fn log_lines_in_json_bear_the_connectors_name_and_no_secret() {
 }
 
 #[test]
-fn a_stop_says_nothing_of_its_own_listeners() {
+fn clean_shutdown_logs_no_warnings() {
     let folder = tempfile::tempdir().unwrap();
     let errors = folder.path().join("errors");
     let mut command = serve(&folder.path().join("data"), "127.0.0.1:0", "127.0.0.1:0");
@@ -233,7 +233,7 @@ fn a_stop_says_nothing_of_its_own_listeners() {
 }
 
 #[test]
-fn readiness_is_told_part_by_part() {
+fn readiness_is_reported_per_component() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let ready = get(&server.url, "/highwater/v1/health/ready");
@@ -266,7 +266,7 @@ fn the_doctor_finds_nothing_wrong_with_a_new_server() {
 }
 
 #[test]
-fn the_doctor_tells_a_server_elsewhere_from_none() {
+fn doctor_distinguishes_a_wrong_url_from_no_server() {
     let folder = tempfile::tempdir().unwrap();
     let _server = Server::start(folder.path());
     let nobody =
@@ -284,7 +284,7 @@ fn the_doctor_tells_a_server_elsewhere_from_none() {
 }
 
 #[test]
-fn a_wrong_command_line_is_told_in_the_form_asked_for() {
+fn usage_error_is_printed_in_the_requested_format() {
     let refused = highwater(&["connector", "lst", "--output", "json"]).output().unwrap();
     assert_eq!(refused.status.code(), Some(2));
     let error: serde_json::Value = serde_json::from_slice(&refused.stderr).unwrap();
@@ -386,7 +386,7 @@ fn settings_can_be_checked_without_a_start() {
 }
 
 #[test]
-fn a_second_server_on_the_same_folder_is_refused() {
+fn second_server_on_the_same_folder_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let first = Server::start(folder.path());
     let second = serve(folder.path(), "127.0.0.1:0", "127.0.0.1:0").output().unwrap();
@@ -396,7 +396,7 @@ fn a_second_server_on_the_same_folder_is_refused() {
 }
 
 #[test]
-fn a_taken_port_is_named_with_its_flag() {
+fn port_in_use_is_reported_with_its_flag() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let folder = tempfile::tempdir().unwrap();
@@ -412,7 +412,7 @@ fn a_taken_port_is_named_with_its_flag() {
 }
 
 #[test]
-fn listening_beyond_loopback_is_refused_by_default() {
+fn non_loopback_listener_is_rejected_by_default() {
     let folder = tempfile::tempdir().unwrap();
     let refused = serve(folder.path(), "0.0.0.0:0", "127.0.0.1:0").output().unwrap();
     assert_eq!(refused.status.code(), Some(2));
@@ -420,7 +420,7 @@ fn listening_beyond_loopback_is_refused_by_default() {
 }
 
 #[test]
-fn its_own_parts_do_not_need_the_address_that_clients_are_told() {
+fn server_components_do_not_use_the_advertised_address() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = serve(folder.path(), "127.0.0.1:0", "127.0.0.1:0");
     // Nothing listens at this address.
@@ -429,7 +429,7 @@ fn its_own_parts_do_not_need_the_address_that_clients_are_told() {
 }
 
 #[test]
-fn exit_codes_tell_what_went_wrong() {
+fn exit_codes_identify_the_kind_of_failure() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     assert_eq!(server.run(&["connector", "show", "nobody"]).status.code(), Some(6));
@@ -550,7 +550,7 @@ fn topics_are_listed_shown_read_and_looked_up() {
 }
 
 #[test]
-fn a_topic_is_made_by_command() {
+fn topic_is_created_by_command() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let create = |arguments: &[&str]| {
@@ -590,7 +590,7 @@ fn name_topic(kafka: &str, topic: &str) {
 }
 
 #[test]
-fn a_topic_that_a_client_names_is_made_where_the_settings_say_so() {
+fn topic_is_auto_created_only_if_enabled() {
     for (made, exit) in [(false, 6), (true, 0)] {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("highwater.toml");
@@ -608,7 +608,7 @@ fn a_topic_that_a_client_names_is_made_where_the_settings_say_so() {
 }
 
 #[test]
-fn a_stream_is_made_followed_and_deleted_by_command() {
+fn stream_is_created_tailed_and_deleted_by_command() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -266,12 +266,12 @@ fn at_least_once_repeats_only_what_no_stored_offset_covers() {
 }
 
 #[test]
-fn exactly_once_nothing_comes_twice() {
+fn exactly_once_delivers_no_duplicates() {
     one_is_killed_and_one_stands_still("enabled");
 }
 
 #[test]
-fn connectors_that_are_deleted_and_made_anew_go_on_with_one_writer_each() {
+fn recreated_connectors_resume_with_one_writer_each() {
     let bench = Bench::start("disabled");
     let (one, two) = (bench.server(), bench.server());
     bench.create(&one);
@@ -299,7 +299,7 @@ fn connectors_that_are_deleted_and_made_anew_go_on_with_one_writer_each() {
 }
 
 #[test]
-fn servers_with_one_kafka_need_a_session_that_they_can_keep() {
+fn heartbeat_interval_must_fit_the_session_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("highwater.toml");
     std::fs::write(&file, "kafka.bootstrap = 'k:1'\nworker.heartbeat_interval_ms = 9000\n")

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_counts_once_however_many_replicas_it_has() {
+    fn partition_size_is_that_of_its_largest_replica() {
         let partition = |partition_index, partition_size, is_future_key| DescribeLogDirsPartition {
             partition_index,
             partition_size,

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_java_and_of_librdkafka_say_the_same() {
+    fn java_and_librdkafka_settings_are_equivalent() {
         let java = format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n{SCRAM}\
              ssl.truststore.type=PEM\nssl.truststore.location=/ca.pem\n"
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_name_counts_unless_it_is_said_not_to() {
+    fn host_name_is_verified_unless_disabled() {
         let tls = |line: &str| {
             Security::parse(&format!("security.protocol=SSL\n{line}")).unwrap().tls.unwrap()
         };
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_setting_is_named_with_the_nearest_right_one() {
+    fn unknown_setting_error_suggests_the_nearest_name() {
         let named = problems("security.protocl=SSL\nlinger.ms=5");
         assert!(
             named.contains(
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_runs_over_several_lines_is_not_named() {
+    fn multi_line_secret_does_not_appear_in_errors() {
         let lines = ["MIIEvQIBADANs3cretBgkqhkiG9w0B", "s3cret", "S3cret.s3cret", "s3cret.x y"];
         let text = format!("security.protocol=SSL\nssl.key.pem=-----BEGIN\n{}", lines.join("\n"));
         assert!(problems(&text).contains("a line that does not begin with the name of a setting"));
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_remedy() {
+    fn invalid_settings_are_reported_with_a_remedy() {
         for (text, part) in [
             ("security.protocol=TLS", "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL"),
             ("sasl.username=a\nsasl.password=s3cret", "no effect with security.protocol=PLAINTEXT"),
@@ -444,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_count_beside_another_is_refused() {
+    fn conflicting_settings_are_rejected() {
         let sasl = "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n";
         for (text, first, second) in [
             (format!("{sasl}{SCRAM}sasl.password=x"), "sasl.jaas.config", "sasl.password"),
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_of_java_is_refused_with_the_command_that_converts_it() {
+    fn java_store_is_rejected_with_a_conversion_command() {
         let trust =
             "security.protocol=SSL\nssl.truststore.type=JKS\nssl.truststore.location=/t.jks";
         let named = problems(trust);

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_reads_as_java_reads_it() {
+    fn properties_parse_as_in_java() {
         let read = parse(
             "# comment\n! too\n\n  a=1\nb : two words \nc three\nd\\=e=4\nlong=first, \\\n    second\n\
              path=C:\\\\dir\nu=\\u00e9\\n\nempty=\nalone\na=5",
@@ -147,20 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_and_blanks_are_as_java_has_them() {
+    fn line_endings_and_whitespace_follow_java() {
         let read = parse("a=1\rb=2\\\r\n \tc\r\n\r\nd=\u{a0}x\n").unwrap();
         assert_eq!((read["a"].as_str(), read["b"].as_str()), ("1", "2c"));
         assert_eq!(read["d"], "\u{a0}x", "a no-break space may be in a password");
     }
 
     #[test]
-    fn an_end_inside_an_escape_is_an_end() {
+    fn trailing_backslash_at_end_of_input_is_dropped() {
         assert_eq!(parse("a=b\\").unwrap()["a"], "b");
     }
 
     /// Substituting another character would silently change a password.
     #[test]
-    fn an_escape_that_is_no_character_is_refused_by_its_line() {
+    fn invalid_unicode_escape_is_rejected_with_its_line_number() {
         assert_eq!(parse("a=\\ud83d\\ude00").unwrap()["a"], "\u{1f600}");
         for wrong in
             ["\\u00", "\\uzz00", "\\u+0ff", "\\ud83d", "\\ud83dx", "\\ud83d\\u0041", "\\ude00"]

@@ -78,7 +78,7 @@ mod tests {
     /// The example from the Java class's documentation: two members and two topics of three
     /// partitions.
     #[test]
-    fn the_first_members_have_one_more_of_each_topic() {
+    fn first_members_get_the_extra_partition_of_each_topic() {
         let members = vec![member("c1", None, &["t0", "t1"]), member("c0", None, &["t0", "t1"])];
         let shares = range(members, &counts(&[("t0", 3), ("t1", 3)]));
         assert_eq!(shares["c0"]["t0"], [0, 1]);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn static_members_come_first_by_their_names() {
+    fn static_members_sort_first_by_instance_id() {
         let members = vec![
             member("a", None, &["t"]),
             member("z", Some("one"), &["t"]),
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_not_there_and_a_member_too_many_get_nothing() {
+    fn missing_topic_and_surplus_member_get_no_assignment() {
         let members = vec![member("a", None, &["t", "gone"]), member("b", None, &["t"])];
         let shares = range(members, &counts(&[("t", 1)]));
         assert_eq!(shares["a"].len(), 1);
@@ -110,7 +110,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn every_partition_that_somebody_wants_has_one_reader(
+        fn each_subscribed_partition_is_assigned_exactly_once(
             wants in proptest::collection::vec(proptest::collection::btree_set(0..4_u8, 0..4), 1..8),
             sizes in proptest::collection::vec(0..20_i32, 4),
         ) {

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_fetched_in_turn_until_enough_waits() {
+    fn partitions_are_fetched_round_robin_until_the_buffer_is_full() {
         let (mut places, _senders) = places(3);
         let mut turns = Vec::new();
         while let Some((partition, offset)) = places.to_fetch(25, usize::MAX) {
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_is_bounded_by_number_and_bytes_and_is_never_nothing() {
+    fn batches_respect_count_and_byte_limits_but_hold_at_least_one_record() {
         let (mut places, _senders) = places(1);
         places.fetched(&TopicPartition::new("t", 0), fetched(0..10, 10));
         assert_eq!(places.give(3, usize::MAX).len(), 3);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_passes_what_holds_no_records_once_all_before_is_given() {
+    fn position_skips_trailing_gap_once_the_buffer_is_drained() {
         let (mut places, _senders) = places(1);
         let partition = TopicPartition::new("t", 0);
         places.fetched(&partition, fetched(0..5, 7));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seek_drops_what_waits_there_alone() {
+    fn seek_drops_only_that_partitions_buffer() {
         let (mut places, _senders) = places(2);
         let [one, other] = [0, 1].map(|partition| TopicPartition::new("t", partition));
         places.fetched(&one, fetched(0..5, 5));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_that_ends_below_is_asked_once_and_again_when_it_moves() {
+    async fn offset_past_log_end_is_fetched_once_per_watermark_change() {
         let (mut places, senders) = places(1);
         let partition = TopicPartition::new("t", 0);
         places.seek(&partition, 500);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deleted_partition_is_waited_for_no_longer() {
+    async fn deleted_partition_is_no_longer_watched() {
         let (mut places, senders) = places(1);
         drop(senders);
         places.changed().await;

@@ -210,7 +210,7 @@ mod tests {
     /// Kafka 4's Java consumer writes version 3. Owned partitions, a generation and a null rack
     /// follow the fields that this client reads.
     #[test]
-    fn what_java_members_say_is_read() {
+    fn java_subscriptions_and_assignments_are_decoded() {
         let topics = [text("orders"), text("shop.items")].concat();
         let (version, two, none) = ([0, 3], [0, 0, 0, 2], [0xff; 4]);
         let owned = [&[0, 0, 0, 1], &text("orders")[..], &[0, 0, 0, 1, 0, 0, 0, 5]].concat();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_is_for_whole_names() {
+    fn pattern_matches_whole_names_only() {
         let Ok(Subscription::Pattern { pattern, .. }) = Subscription::pattern("a|b.*", "") else {
             panic!("it is one");
         };

@@ -665,13 +665,13 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_let_go_before_the_group_gives_up_waiting() {
+    fn assignment_is_released_before_the_rebalance_timeout() {
         assert_eq!(time_to_let_go(&settings(10, 60)), Duration::from_secs(50));
         assert_eq!(time_to_let_go(&settings(45, 30)), Duration::from_secs(15));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_lets_go_beats_in_vain_once_its_time_is_over() {
+    async fn heartbeats_do_not_renew_the_lease_past_the_release_deadline() {
         let (span, begun) = (Duration::from_secs(6), Instant::now());
         let holding = Holding::LettingGo(begun + Duration::from_secs(50));
         let lease = Lease::from(begun, span);

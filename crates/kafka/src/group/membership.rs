@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_joins_twice_to_get_its_id() {
+    fn new_member_joins_twice_to_get_its_id() {
         let mut newcomer = Identity::new(None);
         assert_eq!(newcomer.joined(&answer(ErrorCode::MEMBER_ID_REQUIRED)), Next::Rejoin);
         assert_eq!((newcomer.member_id.as_str(), newcomer.generation), ("new", -1));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn each_answer_has_its_consequence() {
+    fn error_codes_map_to_the_expected_next_step() {
         use ErrorCode as E;
         for (code, joined, synced, held) in [
             (E::NONE, Next::Go, Next::Go, Next::Go),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn one_whom_nobody_knows_forgets_its_id_and_one_too_late_keeps_it() {
+    fn unknown_member_clears_its_id_and_illegal_generation_keeps_it() {
         let mut unknown = member();
         unknown.held(ErrorCode::UNKNOWN_MEMBER_ID);
         assert_eq!(unknown, Identity::new(None));

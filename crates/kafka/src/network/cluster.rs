@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_forgotten_once_however_many_found_it_wrong() {
+    fn stale_leader_does_not_invalidate_newer_metadata() {
         let cluster = cluster();
         cluster.known.lock().learn(&answer(1));
         let old = cluster.known.lock().leader("trail", 0).unwrap();
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_given_come_before_addresses_learnt() {
+    fn bootstrap_addresses_come_before_discovered_ones() {
         let cluster = cluster();
         cluster.known.lock().learn(&answer(1));
         assert_eq!(cluster.addresses(), ["one:9092", "three:9092", "[::1]:9092"]);
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_is_not_one_that_does_not_exist() {
+    fn leaderless_partition_is_retriable_and_missing_partition_is_not() {
         let answer = answer(-1);
         let told = answer.topics.first();
         let is_final = |failure| matches!(failure, Failure::Final(_));

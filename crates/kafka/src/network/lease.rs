@@ -116,7 +116,7 @@ mod tests {
     const SPAN: Duration = Duration::from_secs(6);
 
     #[tokio::test(start_paused = true)]
-    async fn it_counts_from_the_question_and_never_comes_back() {
+    async fn lease_counts_from_the_request_and_expires_permanently() {
         let asked = Instant::now();
         advance(Duration::from_secs(2)).await;
         let lease = Lease::from(asked, SPAN);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_written_once_it_has_ended() {
+    async fn stream_rejects_writes_after_the_lease_ends() {
         let lease = Lease::from(Instant::now(), SPAN);
         let (io, _other) = tokio::io::duplex(64);
         let mut io = Leased::over(io, Some(lease.clone()));

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_holds_back_all_behind_it() {
+    fn gap_delays_all_later_acknowledgements() {
         let mut ack_order = ack_order(10, 1000);
         for _ in 0..3 {
             enter(&mut ack_order, 10);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold_and_one_large_record_passes_alone() {
+    fn limits_apply_but_one_oversized_record_is_allowed() {
         let mut ack_order = ack_order(2, 100);
         assert_eq!(enter(&mut ack_order, 1000), Some(1));
         assert_eq!(enter(&mut ack_order, 1), None);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_unacknowledged_record_decides_what_is_overdue() {
+    fn oldest_unacknowledged_record_determines_the_timeout() {
         let (mut ack_order, start, patience) =
             (ack_order(10, 100), Instant::now(), Duration::from_secs(5));
         ack_order.enter(&Arc::from("a"), 1, start);

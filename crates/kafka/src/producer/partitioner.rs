@@ -32,7 +32,7 @@ mod tests {
 
     /// The values of Apache Kafka's own `UtilsTest.testMurmur2`.
     #[test]
-    fn it_hashes_as_the_java_client_does() {
+    fn murmur2_matches_the_java_client() {
         let known = [
             ("21", -973_932_308),
             ("foobar", -790_332_482),
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_hash_chooses_a_partition_that_exists() {
+    fn negative_hash_maps_to_a_valid_partition() {
         for partitions in 1..20 {
             assert!((0..partitions).contains(&partition_of(b"foobar", partitions)));
         }

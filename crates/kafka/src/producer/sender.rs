@@ -567,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_stored_only_at_an_offset_that_is_known() {
+    fn batch_counts_as_stored_only_with_a_known_offset() {
         assert_eq!(judged(ErrorCode::NONE, 7, false), Verdict::Stored(7));
         assert!(matches!(judged(ErrorCode::NONE, -1, false), Verdict::Unplaced(None, _)));
         let duplicate = judged(ErrorCode::DUPLICATE_SEQUENCE_NUMBER, -1, false);
@@ -575,14 +575,14 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_predecessor_passes_only_while_one_is_on_its_way() {
+    fn out_of_order_error_is_retried_only_after_an_unacknowledged_batch() {
         let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
         assert!(matches!(judged(code, -1, true), Verdict::Again(_)));
         assert!(matches!(judged(code, -1, false), Verdict::Unplaced(Some(_), _)));
     }
 
     #[test]
-    fn what_kafkas_client_tries_again_is_tried_again_and_nothing_else() {
+    fn only_retriable_errors_are_retried() {
         for code in [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::REQUEST_TIMED_OUT] {
             assert!(matches!(judged(code, -1, false), Verdict::Again(_)), "{code}");
         }

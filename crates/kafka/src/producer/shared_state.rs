@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overdue_offset_record_breaks_the_writer_and_says_what_was_in_the_way() {
+    fn overdue_offset_record_fails_the_writer_with_the_last_error() {
         let shared = shared();
         let mut state = shared.state();
         send(&mut state, Book::Offsets);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overdue_record_is_not_laid_to_a_trouble_that_is_over_or_another_topics() {
+    fn timeout_error_omits_resolved_errors_and_those_of_other_topics() {
         let shared = shared();
         let mut state = shared.state();
         let now = Instant::now();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_a_batch_count_up_over_both_books() {
+    fn log_offsets_are_consecutive_across_data_and_offset_records() {
         let shared = shared();
         let mut state = shared.state();
         send(&mut state, Book::Records);

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_of_a_topic_are_asked_for_together() {
+    fn partitions_are_grouped_by_topic() {
         let topics = by_topic(&partitions());
         let said: Vec<_> =
             topics.iter().map(|topic| (topic.name.as_str(), topic.partitions.as_slice())).collect();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partition_that_is_in_the_way_is_named_and_not_those_beside_it() {
+    fn refusal_names_the_offending_partition_not_the_skipped_ones() {
         let none = ErrorCode::NONE;
         let (skipped, denied) =
             (ErrorCode::OPERATION_NOT_ATTEMPTED, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_the_answer_leaves_out_is_not_added() {
+    fn partition_missing_from_the_response_counts_as_not_added() {
         let silent = AddPartitionsToTxnResponse::default();
         assert_eq!(refusal(&silent, &partitions()), Some((0, ErrorCode::UNKNOWN_SERVER_ERROR)));
     }

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_records_and_control_batches_are_passed_over() {
+    fn aborted_records_and_control_batches_are_skipped() {
         let mut data = data(&[
             transactional(10, 7, &["gone"]),
             transactional(11, 8, &["kept"]),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_at_or_above_the_last_stable_offset_is_given_out() {
+    fn records_at_or_above_the_last_stable_offset_are_withheld() {
         let batches = [plain(98, &["a", "b"]), transactional(LAST_STABLE, 7, &["open"])];
         let fetched = committed(data(&batches), 98).unwrap();
         assert_eq!(fetched.records.len(), 2);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_batch_at_the_end_is_left_for_the_next_fetch() {
+    fn truncated_final_batch_is_left_for_the_next_fetch() {
         let last = plain(12, &["c"]);
         let fetched = committed(data(&[plain(10, &["a", "b"]), last.slice(..last.len() - 1)]), 10);
         assert_eq!(fetched.unwrap().next_offset, 12);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_answer_stays_where_it_was() {
+    fn empty_response_does_not_advance_the_offset() {
         let fetched = committed(data(&[]), 42).unwrap();
         assert_eq!((fetched.records.len(), fetched.next_offset), (0, 42));
     }

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn another_producers_marker_or_one_that_cannot_be_read_changes_nothing() {
+    fn foreign_or_unreadable_markers_are_ignored() {
         let mut transactions = Transactions::new(vec![aborted(7, 10)]);
         assert!(transactions.is_aborted(7, 10));
         transactions.mark(8, 11, Some(Abort));

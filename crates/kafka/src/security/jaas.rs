@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_its_secret() {
+    fn errors_do_not_reveal_the_password() {
         for (options, part) in [
             ("username=\"app\"", "no password"),
             ("password=\"s3cret\"", "no username"),

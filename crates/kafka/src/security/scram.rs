@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_rfc() {
+    fn exchange_matches_the_rfc_7677_example() {
         let (begun, first) = begin(Mechanism::ScramSha256, "user", NONCE);
         assert_eq!(first, "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let (proved, last) = begun.prove("pencil", SERVER_FIRST).unwrap();
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_does_not_know_the_password_is_found_out() {
+    fn invalid_server_signature_is_rejected() {
         for last in ["v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5=", "v=", "v=AAAA"] {
             let (proved, _) = begun().prove("pencil", SERVER_FIRST).unwrap();
             assert!(proved.check(last).is_err(), "{last}");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_answer_must_go_on_from_our_nonce_with_rounds_in_bounds() {
+    fn server_first_message_needs_client_nonce_and_valid_iterations() {
         let prove = |first: &str| begun().prove("pencil", first).err();
         let with =
             |nonce: &str, rounds: &str| format!("r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i={rounds}");
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_add_attributes() {
+    fn user_name_cannot_inject_attributes() {
         let (_, first) = begin(Mechanism::ScramSha512, "a,r=b", "n0nce");
         assert_eq!(first, "n,,n=a=2Cr=3Db,r=n0nce");
     }

@@ -17,7 +17,7 @@ const SETTINGS: ReaderSettings = ReaderSettings {
 
 /// The recorder is thread-local, and the client's runtime runs on the same thread.
 #[tokio::test]
-async fn connections_and_silence_are_counted() {
+async fn connections_and_request_timeouts_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let handle = recorder.handle();
     let _guard = metrics::set_default_local_recorder(&recorder);

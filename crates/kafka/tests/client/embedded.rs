@@ -21,7 +21,7 @@ async fn write(server: &Server, topic: &str, values: std::ops::RangeInclusive<u6
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_made_described_and_deleted() {
+async fn topics_are_created_described_and_deleted() {
     let server = Server::start().await;
     let admin = Admin::new(server.reader());
     let configs = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
@@ -44,7 +44,7 @@ async fn topics_are_made_described_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_cannot_be_made_says_why() {
+async fn invalid_topic_name_is_rejected_with_its_error_code() {
     let server = Server::start().await;
     let admin = Admin::new(server.reader());
     let error = admin.create_topic(&NewTopic::of_one("not a name")).await.unwrap_err();
@@ -69,7 +69,7 @@ async fn records_are_fetched_from_any_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn null_keys_values_and_headers_arrive_as_they_were() {
+async fn null_keys_values_and_headers_round_trip() {
     let server = Server::with_trail().await;
     let mut writer = at_least_once(&WriterSettings::new(&server.bootstrap())).unwrap();
     let full = OutgoingRecord {
@@ -108,7 +108,7 @@ async fn offsets_are_looked_up_by_every_spec() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_an_epoch_is_the_log_end_while_it_lasts() {
+async fn current_epoch_ends_at_the_log_end() {
     let server = Server::with_trail().await;
     write(&server, "trail", 1..=10).await;
     let reader = server.reader();
@@ -129,7 +129,7 @@ async fn a_whole_partition_is_read_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_is_said_at_once() {
+async fn unknown_partition_fails_without_retries() {
     let server = Server::with_trail().await;
     let reader = server.reader();
     for (topic, partition) in [("nothing", 0), ("trail", 1)] {
@@ -141,7 +141,7 @@ async fn what_does_not_exist_is_said_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_sees_appends_at_once_and_through_restarts() {
+async fn watch_sees_appends_across_broker_restarts() {
     let mut server = Server::with_trail().await;
     let mut watcher = server.reader().watch("trail", 0).await.unwrap();
     for round in 1..=3u64 {
@@ -153,7 +153,7 @@ async fn a_watch_sees_appends_at_once_and_through_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_rides_through_a_restart() {
+async fn fetch_is_retried_across_a_broker_restart() {
     let mut server = Server::with_trail().await;
     write(&server, "trail", 1..=10).await;
     let reader = server.reader();
@@ -176,7 +176,7 @@ async fn a_watch_of_a_deleted_topic_ends() {
 }
 
 #[test]
-fn readers_and_writers_may_be_used_from_any_task() {
+fn client_types_and_futures_are_send() {
     fn sendable<T: Send + Sync>() {}
     fn send<T: Send>(_: &T) {}
     sendable::<Reader>();

@@ -98,7 +98,7 @@ async fn an_aborted_transaction_is_not_read() {
 }
 
 #[tokio::test]
-async fn the_leader_is_looked_for_again_when_it_moves() {
+async fn leader_is_rediscovered_after_it_moves() {
     let fetches = AtomicUsize::new(0);
     let fake = fetching(move |asked| match fetches.fetch_add(1, Ordering::SeqCst) {
         0 => asked.fetched(refusal(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
@@ -118,7 +118,7 @@ async fn an_offset_outside_the_log_is_refused_with_its_code() {
 }
 
 #[tokio::test]
-async fn a_damaged_batch_is_told_with_its_place() {
+async fn corrupt_batch_error_names_its_offset_and_partition() {
     let fake = fetching(|asked| {
         let mut damaged = batch(0, None, "damaged").to_vec();
         *damaged.last_mut().unwrap() ^= 1;
@@ -131,7 +131,7 @@ async fn a_damaged_batch_is_told_with_its_place() {
 }
 
 #[tokio::test]
-async fn a_silent_broker_is_given_up_within_bounds() {
+async fn unresponsive_broker_times_out() {
     let fake = fetching(|_| Reply::Silence).await;
     let fetched = timeout(SOON, hasty(&fake).fetch("trail", 0, 0, 1000)).await;
     let error = fetched.expect("the reader gives up").unwrap_err();
@@ -141,7 +141,7 @@ async fn a_silent_broker_is_given_up_within_bounds() {
 }
 
 #[tokio::test]
-async fn answers_that_nobody_can_trust_end_the_connection() {
+async fn malformed_responses_close_the_connection() {
     for bad in [
         // Wrong correlation id.
         &b"\0\0\0\x08\x7f\xff\xff\xff\0\0\0\0"[..],
@@ -195,7 +195,7 @@ async fn many_readers_share_few_connections() {
 }
 
 #[tokio::test]
-async fn a_broker_that_lacks_our_version_is_asked_in_an_older_one() {
+async fn api_versions_falls_back_to_version_0() {
     let asked_versions = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let seen = Arc::clone(&asked_versions);
     let fake = Fake::start(move |asked| {
@@ -225,7 +225,7 @@ async fn a_broker_that_lacks_our_version_is_asked_in_an_older_one() {
 }
 
 #[tokio::test]
-async fn a_broker_too_old_for_the_greatest_timestamp_is_not_asked() {
+async fn max_timestamp_lookup_is_not_sent_to_an_old_broker() {
     let fake = Fake::start(|asked| match asked.header.api_key {
         ApiKey::ApiVersions => asked.answer(&versions(&[(ApiKey::ListOffsets, 6)])),
         ApiKey::ListOffsets => {
@@ -256,7 +256,7 @@ async fn the_second_address_is_tried_when_the_first_is_dead() {
 }
 
 #[tokio::test]
-async fn no_broker_at_all_is_said_with_the_addresses() {
+async fn unreachable_error_lists_the_bootstrap_addresses() {
     let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let settings = ReaderSettings { retry_for: Duration::from_millis(100), ..Default::default() };
     let reader = Reader::with_settings(&dead.to_string(), settings);
@@ -302,7 +302,7 @@ fn led_by_two(old: u16, new: u16) -> MetadataResponse {
 
 /// KIP-734, as in Java's admin client: only the partitions of an outdated leader fail.
 #[tokio::test]
-async fn a_leader_that_is_too_old_fails_its_own_partitions_alone() {
+async fn old_leader_fails_only_its_own_partitions() {
     let new = Fake::start(|asked| greatest(asked, 11, &metadata(asked.port))).await;
     let new_port = new.address.port();
     let old = Fake::start(move |asked| greatest(asked, 6, &led_by_two(asked.port, new_port))).await;

@@ -395,7 +395,7 @@ macro_rules! in_groups {
 
         /// All checks share one node, because a node takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
-        async fn all_of_it_on_apache_kafka() {
+        async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
             $(
                 println!("{}", stringify!($check));

@@ -57,7 +57,7 @@ async fn each_partition_is_read_from_its_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_described_as_the_cluster_has_them() {
+async fn topic_descriptions_match_the_cluster() {
     let cluster = cluster();
     let admin = Admin::new(Reader::new(&cluster.bootstrap_servers()));
     let trail = admin.describe_topic("trail").await.unwrap().unwrap();
@@ -84,7 +84,7 @@ async fn reading_and_watching_follow_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_watches_on_two_brokers_do_not_hold_each_other_up() {
+async fn watches_on_different_brokers_are_independent() {
     let cluster = cluster();
     let bootstrap = cluster.bootstrap_servers();
     let reader = Reader::new(&bootstrap);
@@ -115,7 +115,7 @@ async fn keys_choose_partitions_as_java_clients_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn produce_errors_that_pass_are_survived_in_order() {
+async fn retriable_produce_errors_preserve_record_order() {
     use RDKafkaRespErr::{
         RD_KAFKA_RESP_ERR__TRANSPORT, RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
         RD_KAFKA_RESP_ERR_REQUEST_TIMED_OUT,

@@ -49,7 +49,7 @@ async fn refusal(bootstrap: Bootstrap) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apache_kafka_is_spoken_to_over_tls_and_by_every_mechanism() {
+async fn apache_kafka_works_over_tls_with_every_sasl_mechanism() {
     let node = apache::start(&["security=sasl_ssl", "connections.max.reauth.ms=2000"]).await;
     let bootstrap = apache::bootstrap(&node);
     let topic = NewTopic::of_one("trail");
@@ -86,7 +86,7 @@ async fn apache_kafka_is_spoken_to_over_tls_and_by_every_mechanism() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apache_kafka_is_shown_our_certificate() {
+async fn apache_kafka_authenticates_the_client_certificate() {
     let node = apache::start(&["security=ssl", "client.auth=required"]).await;
     let bootstrap = apache::bootstrap(&node);
     let without = refusal(bootstrap.clone()).await;
@@ -106,7 +106,7 @@ async fn apache_kafka_is_shown_our_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_apache_kafka_port_without_tls_or_logins_says_so() {
+async fn sasl_on_a_plaintext_apache_kafka_port_is_explained() {
     let node = highwater_testkit::KafkaNode::shared();
     let bootstrap = Bootstrap::new(node.address.to_string());
     let user = sasl(Mechanism::ScramSha256, "app-secret");
@@ -130,7 +130,7 @@ async fn another_host() -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_for_another_host_is_refused_unless_the_host_shall_not_count() {
+async fn wrong_host_certificate_is_rejected_unless_verification_is_off() {
     let (address, authority) = another_host().await;
     let place = PemPlace::Text(Password::from(authority));
     let authority = Pem { setting: "ssl.truststore.certificates", place };
@@ -150,7 +150,7 @@ async fn a_certificate_for_another_host_is_refused_unless_the_host_shall_not_cou
 
 /// Simulates certificate rotation: connectors must resume once the file is complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_is_half_written_is_tried_again() {
+async fn partially_written_certificate_file_is_retried() {
     let (address, text) = another_host().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("ca.pem");
@@ -180,7 +180,7 @@ fn logged_in(lifetime_ms: i64) -> SaslAuthenticateResponse {
 /// KIP-368: reauthentication uses the same connection, precedes the expiry, and is not interleaved
 /// with other requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_is_renewed_on_its_connection() {
+async fn reauthentication_reuses_the_connection() {
     let renewed = Arc::new(AtomicUsize::new(0));
     let (counted, logging_in) = (Arc::clone(&renewed), [const { AtomicBool::new(false) }; 2]);
     let fake = Fake::start(move |asked: &Asked| match asked.header.api_key {
@@ -218,7 +218,7 @@ async fn a_login_is_renewed_on_its_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_does_not_know_the_password_is_not_believed() {
+async fn broker_with_an_invalid_scram_signature_is_rejected() {
     let fake = Fake::start(|asked: &Asked| match asked.header.api_key {
         ApiKey::SaslHandshake => asked.answer(&SaslHandshakeResponse::default()),
         ApiKey::SaslAuthenticate => {
@@ -243,7 +243,7 @@ async fn a_broker_that_does_not_know_the_password_is_not_believed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mechanism_that_is_not_taken_is_named_with_those_that_are() {
+async fn unsupported_mechanism_error_lists_the_supported_ones() {
     let fake = Fake::start(|asked: &Asked| match asked.header.api_key {
         ApiKey::SaslHandshake => asked.answer(&SaslHandshakeResponse {
             error_code: ErrorCode::UNSUPPORTED_SASL_MECHANISM,

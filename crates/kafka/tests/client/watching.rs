@@ -81,7 +81,7 @@ async fn all_watchers_of_a_partition_share_one_poll() {
 }
 
 #[tokio::test]
-async fn news_reaches_every_watcher() {
+async fn watermark_change_reaches_every_watcher() {
     let fake = watched(Arc::new(AtomicI64::new(5)), |asked| {
         match asked.request::<FetchRequest>().topics[0].partitions[0].fetch_offset {
             5 => held(asked, Duration::from_millis(50), edge(8)),
@@ -99,7 +99,7 @@ async fn news_reaches_every_watcher() {
 }
 
 #[tokio::test]
-async fn a_partition_added_does_not_wait_for_the_poll_under_way() {
+async fn added_partition_does_not_wait_for_the_current_poll() {
     let fake = watched(Arc::new(AtomicI64::new(5)), |asked| {
         match asked.request::<FetchRequest>().topics[0].partitions.len() {
             1 => Reply::Silence,
@@ -114,7 +114,7 @@ async fn a_partition_added_does_not_wait_for_the_poll_under_way() {
 }
 
 #[tokio::test]
-async fn a_broker_that_answers_at_once_is_not_asked_in_a_spin() {
+async fn immediate_empty_responses_do_not_cause_a_busy_loop() {
     for answer in [ErrorCode::NONE, ErrorCode::NOT_LEADER_OR_FOLLOWER] {
         let polls = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&polls);
@@ -131,7 +131,7 @@ async fn a_broker_that_answers_at_once_is_not_asked_in_a_spin() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_cut_is_told_with_its_new_end() {
+async fn watch_reports_the_new_end_after_truncation() {
     let end = Arc::new(AtomicI64::new(9));
     let cut = Arc::clone(&end);
     let fake = watched(Arc::clone(&end), move |asked| {
@@ -153,7 +153,7 @@ async fn a_log_that_was_cut_is_told_with_its_new_end() {
 }
 
 #[tokio::test]
-async fn the_poll_ends_with_its_last_watcher_and_begins_anew() {
+async fn poll_ends_with_its_last_watcher_and_restarts_for_a_new_one() {
     let polls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&polls);
     let fake = watched(Arc::new(AtomicI64::new(5)), move |asked| {

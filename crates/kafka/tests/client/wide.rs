@@ -45,7 +45,7 @@ async fn burst(writer: &mut dyn Writer) {
 
 /// On a single thread, the connection's queue fills while the sender enqueues the batches.
 #[tokio::test]
-async fn a_burst_of_many_partitions_is_not_taken_for_a_lost_connection() {
+async fn full_request_queue_is_not_treated_as_a_lost_connection() {
     let asked_metadata = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&asked_metadata);
     let fake = Fake::start(move |asked| match asked.header.api_key {

@@ -16,7 +16,7 @@ macro_rules! keeps {
 
         /// All checks share one node, because a node takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
-        async fn all_of_it_on_apache_kafka() {
+        async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
             $(
                 println!("{}", stringify!($check));
@@ -43,7 +43,7 @@ keeps! {
 
 /// Needs its own node: one that had the topic before was seen to remember the earlier batches.
 #[tokio::test(flavor = "multi_thread")]
-async fn finds_what_apache_kafka_stored_and_forgot() {
+async fn writer_finds_batches_that_apache_kafka_stored_but_forgot() {
     contract::finds_what_a_broker_stored_and_forgot(at_least_once, &mut Server::apache().await)
         .await;
 }

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_batch_of_a_producer_stays_as_an_empty_one() {
+    fn last_batch_of_a_producer_is_retained_as_an_empty_batch() {
         let mut map = OffsetMap::new(1 << 10, 10, 0);
         assert!(map.put(b"key", 50));
         map.reach(60);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_goes_when_its_time_is_over_and_nothing_of_its_transaction_is_left() {
+    fn marker_of_an_empty_transaction_is_removed_after_its_delete_horizon() {
         let map = OffsetMap::new(1 << 10, 10, 60);
         let marker = crate::EndMarker {
             producer_id: 7,

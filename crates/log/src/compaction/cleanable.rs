@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_not_compacted_too_early() {
+    fn min_compaction_lag_excludes_recent_segments() {
         let config = config(50, i64::MAX);
         assert_eq!(of(bounds(35, None), &config, 250).end, 20, "200 is 50 old, 300 is not");
         assert_eq!(of(bounds(35, None), &config, 249).end, 10);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_worth_it_above_the_ratio_or_when_a_record_waited_too_long() {
+    fn pass_is_due_above_the_dirty_ratio_or_after_the_max_lag() {
         let ratio = Compaction { min_dirty_ratio: 0.33, ..config(0, i64::MAX) };
         assert!(of(bounds(35, Some(20)), &ratio, 1000).is_due(&ratio), "a third is above");
         let half = config(0, i64::MAX);

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_aborted_from_its_beginning_to_its_marker() {
+    fn batches_are_aborted_from_the_first_offset_to_the_marker() {
         let aborted = entry(7, 3, 6);
         let mut walk = CleanedTransactions::new(&[aborted, entry(7, 20, 21)]);
         assert!(!walk.meets_batch(&header(1, 7, false)), "an earlier one, which was committed");
@@ -141,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_that_starts_late_ignores_transactions_that_ended_before_it() {
+    fn late_scan_ignores_transactions_that_ended_before_it() {
         let mut walk = CleanedTransactions::new(&[entry(7, 0, 1), entry(8, 2, 3), entry(8, 4, 9)]);
         assert!(!walk.meets_batch(&header(5, 7, false)));
         assert!(walk.meets_batch(&header(6, 8, false)), "this one began before the walk");
     }
 
     #[test]
-    fn a_marker_may_go_when_no_batch_is_left() {
+    fn marker_is_removable_when_no_batch_is_left() {
         let mut walk = CleanedTransactions::new(&[entry(7, 3, 6)]);
         let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
         assert_eq!(abort, MarkerFate::MayGo);

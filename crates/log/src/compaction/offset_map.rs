@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_offset_of_each_key() {
+    fn map_returns_the_newest_offset_of_each_key() {
         let mut map = OffsetMap::new(1 << 20, 5000, 0);
         let mut due = HashMap::new();
         for offset in 0..5000i64 {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_map_takes_known_keys_only_and_ends_where_it_was_full() {
+    fn full_map_accepts_only_known_keys_and_does_not_advance_otherwise() {
         let mut map = OffsetMap::new(0, u64::MAX, 7);
         assert_eq!(map.end(), 7, "what lies below the start is known");
         let full = (7..).find(|offset: &i64| !map.put(&offset.to_be_bytes(), *offset)).unwrap();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn its_memory_is_bounded_by_what_is_allowed_and_by_what_is_needed() {
+    fn map_size_is_bounded_by_memory_limit_and_record_count() {
         assert_eq!(OffsetMap::new(24_000, u64::MAX, 0).slots.len(), 1000);
         assert_eq!(OffsetMap::new(usize::MAX, 90, 0).slots.len(), 110);
         let mut map = OffsetMap::new(24_000, u64::MAX, 0);

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_too_fast_waits_and_an_end_is_heard() {
+    fn throttle_delays_excess_bytes_and_honours_stop() {
         let stop = Stop::default();
         let throttle = Throttle::new(Some(1000), stop.clone());
         let began = Instant::now();

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back() {
+    fn file_names_round_trip() {
         for (kind, _) in KINDS {
             let path = path(Path::new("t-0"), 1_234_567, kind);
             let name = path.file_name().unwrap().to_str().unwrap();
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_left_alone() {
+    fn other_file_names_are_not_parsed() {
         let others = [
             "7.log",
             "leader-epoch-checkpoint",

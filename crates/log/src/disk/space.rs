@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_add_up_and_are_given_back() {
+    fn shares_add_up_and_are_released_on_drop() {
         let space = limited(100);
         let (one, other) = (Share::new(Arc::clone(&space)), Share::new(Arc::clone(&space)));
         one.grow(60);

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_without_records_gives_way_to_the_next() {
+    fn epoch_without_records_is_replaced_by_the_next() {
         let mut epochs = LeaderEpochs::new();
         epochs.begin(0);
         epochs.begin(7);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_current_epoch_is_known_also_where_it_holds_nothing() {
+    fn up_to_includes_the_current_epoch_even_without_records() {
         let epochs = epochs(&[(1, 0), (3, 7), (4, 20)]);
         assert_eq!(epochs.up_to(30), [(1, 0), (3, 7), (4, 20)]);
         assert_eq!(epochs.up_to(20), [(1, 0), (3, 7), (4, 20)]);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_kafkas_and_comes_back() {
+    fn checkpoint_round_trips_in_kafka_format() {
         let epochs = epochs(&[(1, 0), (3, 7)]);
         assert_eq!(epochs.to_text(), "0\n2\n1 0\n3 7\n");
         assert_eq!(LeaderEpochs::parse(&epochs.to_text()), Ok(epochs));

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn durable_shows_what_is_synced_and_the_others_the_log_end() {
+    fn high_watermark_follows_the_flush_policy() {
         for (flush, shown) in [(Flush::Durable, 3), (Flush::Interval, 8), (Flush::Os, 8)] {
             let mut positions = written(8, 3);
             positions.show(flush);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_shown_stays_shown_when_the_policy_gets_stricter() {
+    fn high_watermark_does_not_move_back_under_a_stricter_policy() {
         let mut positions = written(8, 3);
         positions.show(Flush::Os);
         positions.show(Flush::Durable);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_transaction_holds_what_is_stable_within_what_is_kept_and_shown() {
+    fn last_stable_offset_stays_between_log_start_and_high_watermark() {
         let mut positions = written(8, 5);
         for (first, log_start, stable) in
             [(Some(3), 0, 3), (Some(6), 0, 5), (Some(3), 4, 4), (None, 0, 5)]
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_that_ends_after_the_poison_says_nothing() {
+    fn sync_that_completes_after_poisoning_is_ignored() {
         let then = written(8, 3);
         let mut positions = Positions { state: PartitionState::Poisoned, ..then };
         positions.synced_since(&then);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_covers_what_was_there_when_it_began() {
+    fn sync_covers_only_records_appended_before_it_began() {
         let mut grown = written(9, 3);
         grown.synced_since(&written(5, 3));
         assert_eq!(grown.synced, at(5), "what was appended during the sync is not covered");

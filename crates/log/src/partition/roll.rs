@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_ends_by_size_and_by_age() {
+    fn segment_rolls_by_size_and_by_age() {
         assert!(!fill(900, Some(59)).is_due(100, &ROLL));
         assert!(fill(901, Some(0)).is_due(100, &ROLL));
         assert!(fill(1, Some(60)).is_due(1, &ROLL));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_ends_when_an_index_is_full() {
+    fn segment_rolls_when_an_index_is_full() {
         let with = |entries| Fill { entries, ..fill(1, Some(0)) };
         assert!(!with((2, 0)).is_due(1, &ROLL));
         assert!(with((3, 0)).is_due(1, &ROLL), "three offsets of 8 bytes");
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_ends_before_the_offsets_do_not_fit_into_the_index() {
+    fn segment_rolls_before_relative_offsets_overflow() {
         let mut fill = fill(1, Some(0));
         fill.segment_end.next_offset = i64::from(i32::MAX / 2);
         assert!(!fill.is_due(1, &ROLL));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_ends_a_segment_earlier_by_less_than_it() {
+    fn jitter_rolls_a_segment_early_by_less_than_its_limit() {
         let roll = Roll { jitter_ms: 10, ..ROLL };
         assert!(!fill(1, Some(52)).is_due(1, &roll));
         assert!(fill(1, Some(53)).is_due(1, &roll), "7 of 10 before 60");

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_note_comes_back() {
+    fn truncation_marker_name_round_trips() {
         let mark = LogPosition { offset: 120, segment: 100, position: 4567 };
         assert_eq!(name(mark, 3), "cut-at.3.120.100.4567");
         assert_eq!(parse(&name(mark, 3)), Some((3, mark)));

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_is_kafkas_and_comes_back() {
+    fn marker_round_trips_in_kafka_format() {
         for (kind, id) in [(MarkerKind::Abort, 0), (MarkerKind::Commit, 1)] {
             let marker =
                 EndMarker { producer_id: 9, producer_epoch: 3, kind, coordinator_epoch: 7 };

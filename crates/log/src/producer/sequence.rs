@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequences_go_round() {
+    fn sequence_numbers_wrap_around() {
         assert_eq!((after(i32::MAX), after(NO_SEQUENCE)), (0, 0));
         assert_eq!((advance(i32::MAX, 1), advance(i32::MAX - 1, 3)), (0, 1));
         assert_eq!(go_back(0, 1), i32::MAX);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_comes_back() {
+    fn snapshot_round_trips() {
         let bytes = encode(&producers());
         assert_eq!(decode(&bytes).unwrap().kept(), producers().kept());
         assert_eq!(decode(&bytes).unwrap().open().map(|open| open.0).collect::<Vec<_>>(), [4]);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_not_believed() {
+    fn corrupt_snapshot_is_rejected() {
         let bytes = encode(&producers());
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_kafkas() {
+    fn snapshot_layout_matches_kafka() {
         let bytes = encode(&producers());
         assert_eq!(bytes.len(), 2 + 4 + 4 + 3 * 46);
         assert_eq!(bytes[..2], [0, 1]);

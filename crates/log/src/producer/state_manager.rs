@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_five_batches_are_known_again() {
+    fn last_five_batches_are_detected_as_duplicates() {
         let sent: Vec<_> = (0..7).map(|n| batch(0, n * 2, 2, i64::from(n) * 2)).collect();
         let producers = after_batches(&sent);
         for known in &sent[2..] {
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_before_a_snapshot_is_known_without_its_offsets() {
+    fn duplicate_from_before_a_snapshot_is_detected_without_offsets() {
         let mut producers = ProducerStateManager::default();
         producers.restore(&after_batches(&[batch(0, 10, 5, 100)]).kept()[0]);
         let unknown = Verdict::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn sequences_go_round() {
+    fn sequence_numbers_wrap_around() {
         let producers = after_batches(&[batch(0, i32::MAX - 1, 2, 0)]);
         assert_eq!(check(&producers, &batch(0, 0, 1, 2)).unwrap(), Verdict::New);
         assert_eq!(batch(0, i32::MAX, 3, 0).last, 1);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_fences_by_both_epochs() {
+    fn marker_checks_producer_and_coordinator_epochs() {
         let mut producers = after_batches(&[batch(1, 0, 3, 0)]);
         assert!(matches!(
             producers.check_marker(&marker(7, 0, 5)),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coordinator_needs_no_sequence_but_the_epoch() {
+    fn coordinator_batches_skip_the_sequence_check_but_not_the_epoch() {
         let unnumbered = Sequenced { first: -1, last: -1, epoch: 3, ..part(7, 0, 5) };
         let mut producers = after_batches(&[unnumbered]);
         assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), Verdict::New);
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_verified_for_a_transaction_that_has_ended_is_refused() {
+    fn verified_batch_is_rejected_if_its_transaction_has_ended() {
         let mut producers = after_batches(&[part(7, 0, 5)]);
         producers.end(&marker(7, 0, 0), 6, 0, 0);
         let late = part(7, 1, 0);
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_with_old_timestamps_is_not_forgotten_early() {
+    fn producer_with_old_timestamps_does_not_expire_early() {
         let mut producers = after_batches(&[]);
         let now = 1_800_000_000_000;
         producers.record(batch(0, 0, 1, 0), now);
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn those_silent_for_longest_make_room_and_no_open_transaction_does() {
+    fn eviction_removes_idle_producers_but_no_open_transaction() {
         let mut producers = ProducerStateManager::default();
         let plain = |producer_id| Sequenced { producer_id, ..batch(0, 0, 1, producer_id) };
         producers.record(part(0, 0, 0), 0);

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_holds_until_its_marker_is_shown() {
+    fn transaction_is_unstable_until_its_marker_is_visible() {
         let mut unstable = UnstableTransactions::default();
         begin(&mut unstable, 1, 10);
         begin(&mut unstable, 2, 12);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_ended_waits_for_an_older_one_and_no_longer() {
+    fn ended_transaction_becomes_stable_when_older_ones_end() {
         let mut unstable = UnstableTransactions::default();
         begin(&mut unstable, 1, 10);
         begin(&mut unstable, 2, 12);

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn no_batch_goes_before_a_lower_one_that_is_to_come_again() {
+    fn batch_cannot_overtake_a_lower_pending_sequence() {
         let mut verifications = PendingVerifications::default();
         verifications.note(7, 0, 4, 0);
         verifications.note(7, 0, 2, 0);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_begins_anew() {
+    fn newer_epoch_resets_the_pending_sequence() {
         let mut verifications = PendingVerifications::default();
         verifications.note(7, 1, 2, 0);
         verifications.note(7, 2, 5, 0);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_bounded_and_expire() {
+    fn pending_verifications_are_bounded_and_expire() {
         let mut verifications = PendingVerifications::default();
         let most = i64::try_from(MOST).unwrap();
         (0..most).for_each(|id| verifications.note(id, 0, 0, id));

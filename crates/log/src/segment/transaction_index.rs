@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_kafkas_and_comes_back() {
+    fn entry_round_trips_in_kafka_format() {
         let bytes = entry(1, 2, 3, 4).encode();
         let mut due = vec![0, 0];
         (1..=4i64).for_each(|field| due.extend(field.to_be_bytes()));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_is_found_and_the_search_ends_where_it_may() {
+    fn collect_finds_overlapping_transactions_and_stops_early() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("00000000000000000000.txnindex");
         let index = TransactionIndex::open(&RealFileSystem, &path).unwrap();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_and_entries_out_of_order_are_no_index() {
+    fn zeroed_unordered_or_torn_index_is_invalid() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("i");
         let whole = |entries: &[Entry]| {

@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_are_kafkas_and_durable() {
+    fn defaults_match_kafka_with_durable_flush() {
         let config = TopicConfig::default();
         let week = 604_800_000;
         assert_eq!(config.cleanup, Cleanup { delete: true, compact: false });
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_node_has_no_use_for_is_taken_and_shown() {
+    fn settings_without_effect_are_accepted_and_listed() {
         let set = [
             ("min.insync.replicas", "2"),
             ("unclean.leader.election.enable", "true"),
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_by_name() {
+    fn invalid_value_is_rejected_with_the_setting_name() {
         for (name, value) in [
             ("remote.storage.enable", "true"),
             ("local.retention.ms", "1"),
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_topic_ends_its_segments_in_time_for_the_greatest_lag() {
+    fn max_compaction_lag_caps_segment_ms_for_compacted_topics() {
         let lag = ("max.compaction.lag.ms", "1000");
         assert_eq!(parse(&[lag]).unwrap().roll.ms, 604_800_000);
         assert_eq!(parse(&[lag, ("cleanup.policy", "compact")]).unwrap().roll.ms, 1000);

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_is_an_offset_or_one_a_partition_and_a_time() {
+    fn hold_parses_offsets_and_times() {
         assert_eq!(hold("123").unwrap().from, HeldFrom::Every(123));
         let each = hold(" 0:7  2:9 until 2026-12-01T00:00:00Z ").unwrap();
         assert_eq!(each.from, HeldFrom::Each([(0, 7), (2, 9)].into()));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hold_that_reaches_furthest_back_counts_while_it_lasts() {
+    fn lowest_active_hold_applies() {
         let until = |ms| Timestamp::from_millisecond(ms).unwrap().to_string();
         let config = config(&[
             ("a", "100"),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_hold_must_hold_something() {
+    fn new_hold_must_refer_to_existing_offsets_and_partitions() {
         let none = TopicConfig::default();
         let check = |text: &str| check_new(&config(&[("a", text)]), &none, &[5, 0]);
         assert!(check("5").is_ok() && check("1:0").is_ok() && check("0:5 1:9").is_ok());

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_in_order_and_names_each_once() {
+    fn settings_are_sorted_and_unique() {
         assert!(TOPIC_SETTINGS.is_sorted_by(|one, other| one.name < other.name));
     }
 }

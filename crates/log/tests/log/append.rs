@@ -39,7 +39,7 @@ fn refused(set: &[(&str, &str)], batch: Bytes) -> LogError {
 }
 
 #[test]
-fn offsets_and_epoch_are_the_logs() {
+fn log_assigns_offsets_and_leader_epoch() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let foreign = with_header(&batch(&[1, 2]), |header| header.partition_leader_epoch = 77);
@@ -52,7 +52,7 @@ fn offsets_and_epoch_are_the_logs() {
 }
 
 #[test]
-fn several_batches_come_together() {
+fn one_append_accepts_several_batches() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let both: Bytes = [batch(&[1, 2]), batch(&[3])].concat().into();
@@ -62,7 +62,7 @@ fn several_batches_come_together() {
 }
 
 #[test]
-fn a_wrong_greatest_timestamp_is_corrected() {
+fn wrong_max_timestamp_is_corrected() {
     for codec in [Compression::None, Compression::Gzip] {
         let bench = Bench::new();
         let partition = bench.topic(&[]);
@@ -74,7 +74,7 @@ fn a_wrong_greatest_timestamp_is_corrected() {
 }
 
 #[test]
-fn log_append_time_replaces_the_producers() {
+fn log_append_time_replaces_the_producer_timestamp() {
     let bench = Bench::new();
     let partition = bench.topic(&[("message.timestamp.type", "LogAppendTime")]);
     let appended = partition.put(batch(&[100, 999]));
@@ -85,7 +85,7 @@ fn log_append_time_replaces_the_producers() {
 }
 
 #[test]
-fn damage_is_told_apart_from_a_batch_that_is_wrong() {
+fn corrupt_batch_is_retriable_and_invalid_batch_is_not() {
     let good = batch(&[1, 2]);
     let mut flipped = good.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
@@ -105,7 +105,7 @@ fn damage_is_told_apart_from_a_batch_that_is_wrong() {
 }
 
 #[test]
-fn what_clients_may_not_write() {
+fn batches_with_forbidden_headers_are_rejected() {
     let mut control = BatchBuilder::new(Compression::None).control();
     control.push(1, Some(b"\0\0\0\x01"), Some(b""), &[]);
     assert!(matches!(refused(&[], control.build().unwrap()), LogError::InvalidRecord { .. }));
@@ -122,7 +122,7 @@ fn what_clients_may_not_write() {
 }
 
 #[test]
-fn a_batch_above_the_limit() {
+fn batch_above_max_message_bytes_is_rejected() {
     let batch = batch(&[1, 2, 3]);
     let most = (batch.len() - 1).to_string();
     let error = refused(&[("max.message.bytes", &most)], batch);
@@ -131,7 +131,7 @@ fn a_batch_above_the_limit() {
 }
 
 #[test]
-fn a_compacted_topic_takes_no_record_without_a_key() {
+fn compacted_topic_rejects_records_without_a_key() {
     let mut builder = BatchBuilder::new(Compression::Lz4);
     builder.push(1, Some(b"key"), Some(b"value"), &[]);
     builder.push(1, None, Some(b"value"), &[]);
@@ -140,7 +140,7 @@ fn a_compacted_topic_takes_no_record_without_a_key() {
 }
 
 #[test]
-fn a_topic_with_a_codec_of_its_own_stores_every_batch_under_it() {
+fn topic_codec_recompresses_every_batch() {
     let codecs = [
         ("uncompressed", Compression::None),
         ("gzip", Compression::Gzip),
@@ -166,7 +166,7 @@ fn a_topic_with_a_codec_of_its_own_stores_every_batch_under_it() {
 }
 
 #[test]
-fn a_batch_that_grows_above_the_limit_when_it_is_stored() {
+fn batch_that_exceeds_the_limit_after_recompression_is_rejected() {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     builder.push(1, Some(b"key"), Some(&[b'x'; 5000]), &[]);
     let batch = builder.build().unwrap();
@@ -176,7 +176,7 @@ fn a_batch_that_grows_above_the_limit_when_it_is_stored() {
 }
 
 #[test]
-fn a_time_too_far_from_now_is_refused() {
+fn timestamp_too_far_from_now_is_rejected() {
     const HOUR: i64 = 3_600_000;
     let bench = Bench::new();
     let partition = bench.topic(&[("message.timestamp.before.max.ms", "1000")]);
@@ -194,7 +194,7 @@ fn a_time_too_far_from_now_is_refused() {
 }
 
 #[test]
-fn under_the_time_of_append_a_producers_time_is_of_no_concern() {
+fn log_append_time_skips_timestamp_validation() {
     let bench = Bench::new();
     let set =
         [("message.timestamp.type", "LogAppendTime"), ("message.timestamp.before.max.ms", "0")];
@@ -204,7 +204,7 @@ fn under_the_time_of_append_a_producers_time_is_of_no_concern() {
 }
 
 #[test]
-fn a_batch_that_claims_the_time_of_append_is_refused_where_its_own_does_not_count() {
+fn claimed_log_append_time_is_rejected_if_create_time_is_unused() {
     // Attribute bit 3 selects `LogAppendTime`.
     let claims = |times: &[i64]| with_header(&batch(times), |header| header.attributes |= 8);
     for (set, times) in [(&[("message.timestamp.type", "LogAppendTime")][..], [1]), (&[], [-1])] {
@@ -218,7 +218,7 @@ fn a_batch_that_claims_the_time_of_append_is_refused_where_its_own_does_not_coun
 }
 
 #[test]
-fn a_batch_sent_again_is_answered_with_its_first_offsets() {
+fn duplicate_batch_returns_its_original_offsets() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let first = partition.put(numbered(7, 0, 0, 3));
@@ -236,7 +236,7 @@ fn a_batch_sent_again_is_answered_with_its_first_offsets() {
 }
 
 #[test]
-fn producers_are_known_after_a_kill_and_after_a_clean_end() {
+fn producer_state_survives_a_kill_and_a_clean_shutdown() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(numbered(7, 0, 0, 3));
@@ -258,7 +258,7 @@ fn producers_are_known_after_a_kill_and_after_a_clean_end() {
 }
 
 #[test]
-fn producer_ids_are_never_given_twice() {
+fn producer_ids_are_unique_across_crashes() {
     let mut bench = Bench::new();
     let mut given = Vec::new();
     for _ in 0..3 {

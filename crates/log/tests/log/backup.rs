@@ -66,7 +66,7 @@ fn filled() -> Bench {
 
 /// The active segment is empty, so the backup's last segment has gaps and is fully scanned.
 #[test]
-fn a_compacted_topic_comes_back_with_its_holes() {
+fn compacted_topic_is_restored_with_its_gaps() {
     let bench = Bench::new();
     let set = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
     let t = bench.topic(&set);
@@ -88,7 +88,7 @@ fn a_compacted_topic_comes_back_with_its_holes() {
 }
 
 #[test]
-fn a_backup_restores_bytes_offsets_ids_and_settings_under_the_next_epoch() {
+fn restore_keeps_bytes_offsets_ids_and_settings_in_a_new_epoch() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     let (t, before) = (bench.partition(), bench.log.topic("t").unwrap());
@@ -120,7 +120,7 @@ fn a_backup_restores_bytes_offsets_ids_and_settings_under_the_next_epoch() {
 
 /// Records written after the backup are lost, and their epochs must not be reused.
 #[test]
-fn each_restore_raises_the_epoch_also_of_what_nothing_was_written_to_since_the_last() {
+fn each_restore_raises_the_epoch_even_without_new_records() {
     let bench = filled();
     let mut backup = tempfile::tempdir().unwrap();
     bench.log.backup(backup.path(), &progress()).unwrap();
@@ -138,7 +138,7 @@ fn each_restore_raises_the_epoch_also_of_what_nothing_was_written_to_since_the_l
 }
 
 #[test]
-fn a_second_backup_copies_what_is_new_and_the_first_stands_until_it_is_whole() {
+fn second_backup_is_incremental_and_replaces_the_first_atomically() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     let first = bench.log.backup(backup.path(), &progress()).unwrap();
@@ -187,7 +187,7 @@ fn refusal(backup: &Path) -> (String, &'static str) {
 }
 
 #[test]
-fn every_damaged_file_is_refused_by_its_name_before_anything_is_put_in_place() {
+fn restore_names_each_damaged_file_and_installs_nothing() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     bench.log.backup(backup.path(), &progress()).unwrap();
@@ -221,7 +221,7 @@ fn every_damaged_file_is_refused_by_its_name_before_anything_is_put_in_place() {
 }
 
 #[test]
-fn a_backup_that_was_never_finished_is_refused_and_goes_on() {
+fn unfinished_backup_is_rejected_and_can_be_retried() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     let stopped = progress();
@@ -233,7 +233,7 @@ fn a_backup_that_was_never_finished_is_refused_and_goes_on() {
 }
 
 #[test]
-fn folders_of_others_are_left_alone() {
+fn backup_and_restore_reject_foreign_folders() {
     let bench = filled();
     let other = filled();
     let backup = tempfile::tempdir().unwrap();
@@ -251,14 +251,14 @@ fn folders_of_others_are_left_alone() {
 }
 
 #[test]
-fn a_directory_that_was_restored_in_part_does_not_open() {
+fn partially_restored_directory_does_not_open() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("restore-unfinished"), "").unwrap();
     assert_eq!(support::open(dir.path()).unwrap_err().code(), "LOG_RESTORE_UNFINISHED");
 }
 
 #[test]
-fn one_topic_comes_back_into_a_running_log_with_its_id_and_beside_itself_with_another() {
+fn restored_topic_keeps_its_id_unless_the_id_is_in_use() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     bench.log.backup(backup.path(), &progress()).unwrap();
@@ -282,7 +282,7 @@ fn one_topic_comes_back_into_a_running_log_with_its_id_and_beside_itself_with_an
 }
 
 #[test]
-fn a_damaged_topic_leaves_nothing_behind() {
+fn failed_topic_restore_leaves_no_files() {
     let bench = filled();
     let backup = tempfile::tempdir().unwrap();
     bench.log.backup(backup.path(), &progress()).unwrap();
@@ -300,7 +300,7 @@ fn a_damaged_topic_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_transaction_that_was_open_is_as_after_a_power_loss_and_aborted_in_a_topic_that_comes_alone() {
+fn open_transaction_is_aborted_only_by_a_single_topic_restore() {
     let bench = Bench::new();
     let t = bench.topic(&[]);
     t.put(batch(&[NOW]));
@@ -322,7 +322,7 @@ fn a_transaction_that_was_open_is_as_after_a_power_loss_and_aborted_in_a_topic_t
 }
 
 #[test]
-fn retention_waits_for_the_archive_and_the_archive_restores_what_went() {
+fn retention_waits_for_the_archive_and_deleted_records_are_restorable() {
     let (data, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let log = open_with_archive(data.path(), archive.path(), false);
     let set = [("highwater.archive", "true"), ("retention.bytes", "0")];
@@ -363,7 +363,7 @@ fn retention_waits_for_the_archive_and_the_archive_restores_what_went() {
 }
 
 #[test]
-fn an_archive_that_is_gone_or_of_another_cluster_is_not_begun_anew() {
+fn missing_or_foreign_archive_is_not_reinitialized() {
     let (data, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let log = open_with_archive(data.path(), archive.path(), true);
     log.create_topic("t", 1, settings(&[("retention.bytes", "0")])).unwrap();
@@ -398,7 +398,7 @@ fn an_archive_that_is_gone_or_of_another_cluster_is_not_begun_anew() {
 }
 
 #[test]
-fn at_the_limit_an_archive_that_does_not_work_is_waited_for_no_longer() {
+fn full_log_stops_waiting_for_a_failing_archive() {
     let data = tempfile::tempdir().unwrap();
     let blocked = data.path().join("blocked");
     fs::write(&blocked, "no folder").unwrap();
@@ -464,7 +464,7 @@ proptest! {
     /// was ever visible, byte for byte. The last backup restores the batches that were visible when
     /// it was taken.
     #[test]
-    fn archive_and_log_are_all_that_was_and_a_backup_is_its_moment(
+    fn archive_keeps_all_history_and_backup_is_point_in_time(
         steps in prop::collection::vec(step(), 1..40),
     ) {
         let dir = tempfile::tempdir().unwrap();

@@ -90,7 +90,7 @@ fn keys(partition: &Partition) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn an_aborted_record_replaces_nothing_and_goes() {
+fn aborted_record_supersedes_nothing_and_is_removed() {
     let bench = Bench::new();
     let partition = bench.topic(&SETTINGS);
     partition.put(value(None, "a", Some("1")));
@@ -137,7 +137,7 @@ fn an_aborted_record_replaces_nothing_and_goes() {
 /// After the earlier records are removed, the marker is the only trace of the epoch that it
 /// introduced.
 #[test]
-fn an_epoch_that_a_marker_brought_outlives_its_transaction_and_the_snapshots() {
+fn epoch_from_a_marker_survives_compaction_and_lost_snapshots() {
     let bench = Bench::new();
     let partition = bench.topic(&SETTINGS);
     partition.put(value(Some((7, 0)), "a", Some("1")));
@@ -163,7 +163,7 @@ fn an_epoch_that_a_marker_brought_outlives_its_transaction_and_the_snapshots() {
 }
 
 #[test]
-fn an_open_transaction_is_never_passed() {
+fn compaction_stops_at_an_open_transaction() {
     let bench = Bench::new();
     let partition = bench.topic(&SETTINGS);
     for number in 0..3 {
@@ -219,7 +219,7 @@ fn a_key_deleted_after_an_aborted_transaction_stays_deleted() {
 }
 
 #[test]
-fn a_tombstone_that_release_46d8793_passed_over_still_deletes_its_key() {
+fn tombstone_skipped_by_version_0_1_0_still_deletes_its_key() {
     let bench = Bench::new();
     let partition = bench.topic(&SETTINGS);
     partition.put(value(None, "k4", Some("1")));
@@ -285,7 +285,7 @@ proptest! {
     /// A `read_committed` reader that starts from the beginning reaches the same state as without
     /// compaction. It sees only records that were written and committed.
     #[test]
-    fn the_committed_state_is_that_of_the_whole_history(steps in prop::collection::vec(step(), 1..60)) {
+    fn compaction_preserves_the_committed_state(steps in prop::collection::vec(step(), 1..60)) {
         let mut bench = Bench::new();
         bench.topic(&SETTINGS);
         // `whole` has the committed records by offset, and `open` the uncommitted ones by producer.
@@ -361,7 +361,7 @@ proptest! {
 
 /// Highwater and Kafka's tools must be able to read the batches of a compacted log.
 #[test]
-fn every_batch_that_is_left_is_whole() {
+fn every_batch_is_valid_after_compaction() {
     let bench = Bench::new();
     let partition = bench.topic(&SETTINGS);
     for number in 0..30 {

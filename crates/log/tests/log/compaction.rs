@@ -79,7 +79,7 @@ fn files(bench: &Bench, ending: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_newest_record_of_each_key_stays_under_its_offset() {
+fn newest_record_of_each_key_keeps_its_offset() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER]);
     put(&partition, &[("a", Some("1")), ("b", Some("1")), ("a", Some("2"))]);
@@ -105,7 +105,7 @@ fn the_newest_record_of_each_key_stays_under_its_offset() {
 }
 
 #[test]
-fn a_codec_stays_and_headers_say_what_is_left() {
+fn compaction_keeps_the_codec_and_updates_the_header() {
     for codec in Compression::ALL {
         let bench = Bench::new();
         let partition = bench.topic(&[COMPACT, EAGER]);
@@ -122,7 +122,7 @@ fn a_codec_stays_and_headers_say_what_is_left() {
 }
 
 #[test]
-fn a_tombstone_stays_for_its_time_and_then_goes() {
+fn tombstone_is_removed_after_delete_retention() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("delete.retention.ms", "1000")]);
     put(&partition, &[("a", Some("1"))]);
@@ -147,7 +147,7 @@ fn a_tombstone_stays_for_its_time_and_then_goes() {
 }
 
 #[test]
-fn without_the_policy_nothing_is_compacted_and_with_both_segments_go_as_well() {
+fn cleanup_policy_selects_compaction_retention_or_both() {
     for (policy, due) in [("delete", vec![0, 1, 2]), ("compact", vec![1, 2])] {
         let bench = Bench::new();
         let partition =
@@ -174,7 +174,7 @@ fn without_the_policy_nothing_is_compacted_and_with_both_segments_go_as_well() {
 }
 
 #[test]
-fn the_lags_and_the_ratio_say_when() {
+fn lags_and_dirty_ratio_decide_when_compaction_runs() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, ("min.compaction.lag.ms", "1000")]);
     partition.put(at(Compression::None, NOW, &[("a", Some("1"))]));
@@ -197,7 +197,7 @@ fn the_lags_and_the_ratio_say_when() {
 }
 
 #[test]
-fn a_map_that_is_full_has_the_pass_cover_less() {
+fn full_offset_map_shortens_the_pass() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = support::manual();
     config.compaction.buffer_bytes = 0;
@@ -217,7 +217,7 @@ fn a_map_that_is_full_has_the_pass_cover_less() {
 }
 
 #[test]
-fn segments_are_put_together_up_to_their_size() {
+fn segments_are_merged_up_to_segment_bytes() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("segment.bytes", "2000")]);
     for number in 0..200 {
@@ -244,7 +244,7 @@ fn segments_are_put_together_up_to_their_size() {
 }
 
 #[test]
-fn an_offset_that_was_compacted_away_leads_to_the_next_batch() {
+fn read_at_a_removed_offset_returns_the_next_batch() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("index.interval.bytes", "0")]);
     for key in ["a", "a", "a", "b", "a", "b"] {
@@ -263,7 +263,7 @@ fn an_offset_that_was_compacted_away_leads_to_the_next_batch() {
 /// One segment ends in empty batches, and another has only an empty batch. A read from any offset
 /// still reaches the records after them.
 #[test]
-fn a_reader_passes_over_the_empty_rest_of_a_segment() {
+fn reader_skips_empty_batches_at_the_end_of_a_segment() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("segment.bytes", "1024")]);
     // The values are large enough that no two segments are merged.
@@ -304,7 +304,7 @@ fn check_empty_rest(partition: &Partition, end: i64) {
 }
 
 #[test]
-fn rows_23_and_24_the_greatest_timestamp_is_that_of_what_is_left() {
+fn max_timestamp_reflects_the_records_left_by_compaction() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER]);
     let mut builder = BatchBuilder::new(Compression::Lz4);
@@ -343,7 +343,7 @@ fn numbered(producer_id: i64, sequence: i32, key: &str) -> Bytes {
 }
 
 #[test]
-fn a_producers_last_sequence_is_known_without_any_snapshot() {
+fn last_sequence_survives_compaction_without_snapshots() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER]);
     for sequence in 0..3 {
@@ -370,7 +370,7 @@ fn a_producers_last_sequence_is_known_without_any_snapshot() {
 }
 
 #[test]
-fn readers_and_writers_go_on_while_segments_are_swapped() {
+fn reads_and_writes_continue_while_segments_are_swapped() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, EAGER, ("segment.bytes", "4000")]);
     let stop = AtomicBool::new(false);
@@ -413,7 +413,7 @@ fn readers_and_writers_go_on_while_segments_are_swapped() {
 }
 
 #[test]
-fn a_partition_that_cannot_be_compacted_is_passed_over_and_others_are_not() {
+fn failed_compaction_of_one_partition_does_not_block_others() {
     let bench = Bench::new();
     let broken = bench.topic(&[COMPACT, EAGER]);
     bench.log.create_topic("other", 1, support::settings(&[COMPACT, EAGER])).unwrap();
@@ -438,7 +438,7 @@ fn a_partition_that_cannot_be_compacted_is_passed_over_and_others_are_not() {
 }
 
 #[test]
-fn a_topic_can_be_deleted_and_a_log_closed_while_it_is_compacted() {
+fn topic_deletion_and_shutdown_interrupt_compaction() {
     for is_deleted in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let log = during_a_slow_compaction(dir.path());
@@ -486,7 +486,7 @@ fn during_a_slow_compaction(dir: &std::path::Path) -> Log {
 }
 
 #[test]
-fn a_topic_of_state_shrinks_to_its_keys() {
+fn state_topic_shrinks_to_one_record_per_key() {
     let bench = Bench::new();
     let partition = bench.topic(&[COMPACT, ("segment.bytes", "1048576")]);
     for number in 0..100_000 {

@@ -135,7 +135,7 @@ fn a_catalog_with_change_files_opens() {
 }
 
 #[test]
-fn the_format_of_today_opens() {
+fn current_format_opens() {
     for clean in [true, false] {
         let bench = Bench::new();
         fill(&bench);

@@ -140,7 +140,7 @@ fn append(partition: &Partition) -> Appended {
 }
 
 #[tokio::test]
-async fn appends_go_on_during_a_sync_and_share_the_next() {
+async fn appends_continue_during_a_sync_and_share_the_next() {
     let shared = shared(2);
     shared.log.create_topic("t", 1, settings(&[])).unwrap();
     let partition = shared.log.partition("t", 0).unwrap();
@@ -169,7 +169,7 @@ async fn appends_go_on_during_a_sync_and_share_the_next() {
 }
 
 #[tokio::test]
-async fn partitions_are_synced_side_by_side() {
+async fn partitions_are_synced_in_parallel() {
     let shared = shared(2);
     shared.log.create_topic("t", 2, settings(&[])).unwrap();
     shared.gate.set(true);
@@ -189,7 +189,7 @@ async fn partitions_are_synced_side_by_side() {
 }
 
 #[tokio::test]
-async fn other_policies_show_at_once() {
+async fn non_durable_policies_make_appends_visible_immediately() {
     let shared = shared(1);
     for flush in ["interval", "os"] {
         shared.log.create_topic(flush, 1, settings(&[("highwater.flush", flush)])).unwrap();
@@ -225,7 +225,7 @@ fn many_threads_write_one_partition() {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_answers_those_who_wait() {
+async fn deleting_a_topic_wakes_waiting_writers() {
     let shared = shared(1);
     shared.log.create_topic("t", 1, settings(&[])).unwrap();
     let partition = shared.log.partition("t", 0).unwrap();

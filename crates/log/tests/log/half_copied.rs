@@ -97,7 +97,7 @@ fn each(clean: bool, damages: &[Damage<'_>], then: impl Fn(&Path, &str)) {
 }
 
 #[test]
-fn lost_and_torn_indexes_are_made_again() {
+fn lost_and_torn_indexes_are_rebuilt() {
     let bases = [FIRST, SECOND, THIRD];
     let kinds = ["index", "timeindex"];
     let files: Vec<String> =
@@ -140,7 +140,7 @@ fn names(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_closed_segment_that_is_not_whole_takes_its_partition_offline() {
+fn incomplete_closed_segment_takes_its_partition_offline() {
     let (first, second) = (format!("{FIRST}.log"), format!("{SECOND}.log"));
     for clean in [true, false] {
         let damages: [Damage<'_>; 6] = [
@@ -156,7 +156,7 @@ fn a_closed_segment_that_is_not_whole_takes_its_partition_offline() {
 }
 
 #[test]
-fn after_a_clean_end_the_last_segment_must_be_whole_too() {
+fn incomplete_last_segment_is_damage_after_a_clean_shutdown() {
     let last = format!("{THIRD}.log");
     let damages: [Damage<'_>; 3] =
         [(&last, &remove), (&last, &empty), (&last, &|path| cut(path, 1))];
@@ -164,7 +164,7 @@ fn after_a_clean_end_the_last_segment_must_be_whole_too() {
 }
 
 #[test]
-fn files_beside_the_segments_are_missed() {
+fn missing_metadata_file_takes_the_partition_offline() {
     let damages: [Damage<'_>; 4] = [
         ("t-0/leader-epoch-checkpoint", &remove),
         ("t-0/leader-epoch-checkpoint", &empty),
@@ -175,7 +175,7 @@ fn files_beside_the_segments_are_missed() {
 }
 
 #[test]
-fn a_lost_log_start_is_missed() {
+fn missing_log_start_checkpoint_takes_the_partition_offline() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     bench.log.create_topic("other", 1, settings(&[])).unwrap();
@@ -189,7 +189,7 @@ fn a_lost_log_start_is_missed() {
 }
 
 #[test]
-fn a_partition_of_another_cluster_is_not_taken_for_ours() {
+fn partition_from_another_cluster_is_rejected() {
     let (ours, theirs) = (folder(true), make_folder(true));
     fs::remove_dir_all(ours.path().join("t-0")).unwrap();
     fs::rename(theirs.path().join("t-0"), ours.path().join("t-0")).unwrap();
@@ -197,7 +197,7 @@ fn a_partition_of_another_cluster_is_not_taken_for_ours() {
 }
 
 #[test]
-fn files_of_the_whole_folder_are_missed() {
+fn damaged_directory_metadata_prevents_opening() {
     let refused = |dir: &Path, file: &str| {
         let error = open(dir).unwrap_err();
         assert_eq!(error.code(), "LOG_DAMAGED", "{file}: {error}");
@@ -214,7 +214,7 @@ fn files_of_the_whole_folder_are_missed() {
 }
 
 #[test]
-fn a_producer_id_that_stands_in_a_partition_is_not_given_again() {
+fn producer_id_found_in_a_partition_is_not_reallocated() {
     for lost in [true, false] {
         let bench = Bench::new();
         let partition = bench.topic(&[]);
@@ -238,7 +238,7 @@ fn a_producer_id_that_stands_in_a_partition_is_not_given_again() {
 }
 
 #[test]
-fn a_folder_copied_while_it_was_written_to_is_whole_to_the_last_batch_copied() {
+fn directory_copied_during_writes_recovers_a_gapless_prefix() {
     // Copy one file at a time while appends continue.
     let bench = Bench::new();
     let partition = bench.topic(&[("segment.bytes", "1024")]);

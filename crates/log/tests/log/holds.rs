@@ -31,7 +31,7 @@ fn log_start(partition: &Partition) -> i64 {
 }
 
 #[test]
-fn what_is_held_outlives_time_and_size_until_the_hold_ends() {
+fn held_records_outlive_retention_until_the_hold_expires() {
     let bench = Bench::new();
     let partition = bench.topic(&[("retention.bytes", "0")]);
     ten_segments(&partition);
@@ -47,7 +47,7 @@ fn what_is_held_outlives_time_and_size_until_the_hold_ends() {
 }
 
 #[test]
-fn delete_records_is_refused_by_the_name_of_the_hold() {
+fn delete_records_is_rejected_with_the_name_of_the_hold() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     ten_segments(&partition);
@@ -84,7 +84,7 @@ fn full() -> (tempfile::TempDir, Log) {
 }
 
 #[test]
-fn at_the_limit_what_may_go_goes_first_and_then_the_hold_that_keeps_most_breaks() {
+fn full_log_runs_retention_and_then_breaks_the_largest_hold() {
     let (dir, log) = full();
     let t = log.partition("t", 0).unwrap();
     assert!(matches!(t.try_put(batch(&[1, 1])), Err(LogError::TotalLimit { .. })));
@@ -110,7 +110,7 @@ fn at_the_limit_what_may_go_goes_first_and_then_the_hold_that_keeps_most_breaks(
 }
 
 #[test]
-fn a_broken_hold_that_was_not_noted_is_noted_later() {
+fn unrecorded_broken_hold_is_recorded_by_the_next_retention_run() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     ten_segments(&partition);
@@ -136,7 +136,7 @@ proptest! {
 
     /// No sequence of retention runs and DeleteRecords requests removes a held record.
     #[test]
-    fn no_held_record_goes(
+    fn held_records_are_never_deleted(
         held in 0_i64..20,
         asked in prop::collection::vec((0_u8..3, 0_i64..24), 1..12),
     ) {

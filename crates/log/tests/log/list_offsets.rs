@@ -26,12 +26,12 @@ fn max_of(batches: &[&[i64]]) -> (i64, i64, i32) {
 }
 
 #[test]
-fn row_1_an_empty_partition_has_no_answer() {
+fn max_timestamp_of_an_empty_partition_has_no_result() {
     assert_eq!(max_of(&[]), NO_ANSWER);
 }
 
 #[test]
-fn row_2_the_exact_record_of_a_batch() {
+fn max_timestamp_finds_the_exact_record_in_a_batch() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[100, 999, 200]));
@@ -44,7 +44,7 @@ fn row_2_the_exact_record_of_a_batch() {
 }
 
 #[test]
-fn row_3_the_same_in_every_codec() {
+fn timestamp_lookups_work_with_every_codec() {
     let codecs = [
         Compression::None,
         Compression::Gzip,
@@ -62,12 +62,12 @@ fn row_3_the_same_in_every_codec() {
 }
 
 #[test]
-fn row_4_in_batches_of_one() {
+fn max_timestamp_works_across_single_record_batches() {
     assert_eq!(max_of(&[&[100], &[999], &[200]]), (1, 999, 0));
 }
 
 #[test]
-fn row_5_rising_times_then_everything_cut() {
+fn max_timestamp_has_no_result_after_full_truncation() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     for time in 0..20 {
@@ -79,7 +79,7 @@ fn row_5_rising_times_then_everything_cut() {
 }
 
 #[test]
-fn row_6_the_greatest_is_not_the_last() {
+fn max_timestamp_need_not_be_the_last_record() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     for time in [0, 1, 2, 3, 4, 6, 5] {
@@ -90,13 +90,13 @@ fn row_6_the_greatest_is_not_the_last() {
 }
 
 #[test]
-fn rows_7_and_8_the_first_of_equals() {
+fn max_timestamp_tie_returns_the_first_record() {
     assert_eq!(max_of(&[&[5, 9, 9, 3]]), (1, 9, 0));
     assert_eq!(max_of(&[&[9], &[9]]), (0, 9, 0));
 }
 
 #[test]
-fn row_9_the_first_segment_of_equals() {
+fn max_timestamp_tie_returns_the_first_segment() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     put_all(&partition, &[&[1, 1, 1, 1, 9, 1]]);
@@ -106,7 +106,7 @@ fn row_9_the_first_segment_of_equals() {
 }
 
 #[test]
-fn rows_10_to_12_log_append_time() {
+fn max_timestamp_uses_log_append_time() {
     let (t1, t2, t3) = (1_700_000_000_000, 1_700_000_000_005, 1_700_000_000_009);
     let of = |times: &[i64], batches: &[&[i64]]| {
         let bench = Bench::new();
@@ -122,7 +122,7 @@ fn rows_10_to_12_log_append_time() {
 }
 
 #[test]
-fn row_13_without_the_index_files() {
+fn lookups_work_after_losing_the_index_files() {
     for clean in [true, false] {
         let bench = Bench::new();
         let partition = bench.topic(&[]);
@@ -145,7 +145,7 @@ fn row_13_without_the_index_files() {
 }
 
 #[test]
-fn row_14_after_a_truncation() {
+fn max_timestamp_ignores_truncated_records() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     put_all(&partition, &[&[10], &[50], &[20]]);
@@ -156,7 +156,7 @@ fn row_14_after_a_truncation() {
 }
 
 #[test]
-fn rows_20_and_21_deleted_records_still_count_in_their_segment() {
+fn records_below_the_log_start_still_count_in_their_segment() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     put_all(&partition, &[&[999], &[5], &[7]]);
@@ -168,7 +168,7 @@ fn rows_20_and_21_deleted_records_still_count_in_their_segment() {
 }
 
 #[test]
-fn row_22_the_greatest_of_what_retention_left() {
+fn max_timestamp_ignores_segments_deleted_by_retention() {
     let bench = Bench::new();
     let kept = batch(&[5, 7, 6]).len().to_string();
     let partition = bench.topic(&[("retention.bytes", &kept), ("retention.ms", "-1")]);
@@ -180,12 +180,12 @@ fn row_22_the_greatest_of_what_retention_left() {
 }
 
 #[test]
-fn row_25_records_without_a_time() {
+fn max_timestamp_without_timestamps_returns_the_first_record() {
     assert_eq!(max_of(&[&[-1, -1], &[-1]]), (0, -1, 0));
 }
 
 #[test]
-fn row_26_a_time() {
+fn timestamp_lookup_returns_the_first_record_at_or_after_it() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[100, 999, 200]));
@@ -201,7 +201,7 @@ fn row_26_a_time() {
 }
 
 #[test]
-fn row_28_a_new_leader_epoch_without_data() {
+fn empty_leader_epoch_is_reported_for_the_latest_offset() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[100, 999, 200]));
@@ -214,7 +214,7 @@ fn row_28_a_new_leader_epoch_without_data() {
 }
 
 #[test]
-fn row_30_the_example_of_the_kip() {
+fn max_timestamp_matches_the_kip_734_example() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[0]));
@@ -227,7 +227,7 @@ fn row_30_the_example_of_the_kip() {
 }
 
 #[test]
-fn row_31_another_leader_epoch_is_told_apart() {
+fn older_and_newer_leader_epochs_get_different_errors() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.truncate(0).unwrap();
@@ -242,7 +242,7 @@ fn row_31_another_leader_epoch_is_told_apart() {
 }
 
 #[test]
-fn what_is_not_synced_is_no_answer_and_hides_the_next_best() {
+fn unsynced_match_gives_no_result_and_hides_the_next_best() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[100]));
@@ -255,7 +255,7 @@ fn what_is_not_synced_is_no_answer_and_hides_the_next_best() {
 }
 
 #[test]
-fn the_wire_knows_six_special_times() {
+fn six_special_timestamps_have_their_minimum_versions() {
     assert_eq!(OffsetSpec::from_wire(-7), None);
     let since: Vec<i16> =
         (-6..=0).rev().map(|time| OffsetSpec::from_wire(time).unwrap().since_version()).collect();

@@ -35,7 +35,7 @@ fn offsets(partition: &Partition) -> Vec<i64> {
 }
 
 #[test]
-fn the_layout_is_kafkas() {
+fn directory_layout_matches_kafka() {
     let bench = Bench::new();
     let info = bench.log.create_topic("t", 2, settings(&[])).unwrap();
     let partition = bench.partition();
@@ -68,7 +68,7 @@ fn the_layout_is_kafkas() {
 }
 
 #[test]
-fn indexes_are_kafkas() {
+fn index_formats_match_kafka() {
     let bench = Bench::new();
     let partition = bench.topic(&[("index.interval.bytes", "0")]);
     for time in [10, 30, 20] {
@@ -84,7 +84,7 @@ fn indexes_are_kafkas() {
 }
 
 #[test]
-fn everything_is_there_after_a_clean_end_and_after_a_kill() {
+fn records_survive_a_clean_shutdown_and_a_kill() {
     let mut bench = Bench::new();
     bench.topic(&[("segment.bytes", "1024")]);
     let mut due = Vec::new();
@@ -101,7 +101,7 @@ fn everything_is_there_after_a_clean_end_and_after_a_kill() {
 }
 
 #[test]
-fn a_torn_end_is_cut_behind_the_last_whole_batch() {
+fn torn_tail_is_truncated_after_the_last_valid_batch() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[1]));
@@ -120,7 +120,7 @@ fn a_torn_end_is_cut_behind_the_last_whole_batch() {
 }
 
 #[test]
-fn a_broken_batch_below_later_segments_takes_the_partition_offline_alone() {
+fn corrupt_closed_segment_takes_only_its_partition_offline() {
     let bench = Bench::new();
     bench.log.create_topic("t", 2, settings(&[])).unwrap();
     let partition = bench.partition();
@@ -152,7 +152,7 @@ fn a_broken_batch_below_later_segments_takes_the_partition_offline_alone() {
 }
 
 #[test]
-fn a_segment_that_is_missing_is_not_stepped_over() {
+fn missing_segment_is_reported_as_damage() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     for _ in 0..3 {
@@ -168,7 +168,7 @@ fn a_segment_that_is_missing_is_not_stepped_over() {
 }
 
 #[test]
-fn one_process_at_a_time() {
+fn locked_directory_cannot_be_opened_twice() {
     let bench = Bench::new();
     let error = open(bench.dir.path()).unwrap_err();
     let me = std::process::id();
@@ -179,7 +179,7 @@ fn one_process_at_a_time() {
 }
 
 #[test]
-fn a_look_says_who_has_the_folder_and_leaves_no_trace() {
+fn look_reports_the_lock_without_changing_the_directory() {
     let bench = Bench::new();
     let lock = bench.dir.path().join(".lock");
     assert_eq!(look(&RealFileSystem, bench.dir.path()).unwrap(), Occupancy::InUse);
@@ -192,7 +192,7 @@ fn a_look_says_who_has_the_folder_and_leaves_no_trace() {
 }
 
 #[test]
-fn a_folder_that_is_only_looked_at_can_be_opened() {
+fn open_waits_for_a_brief_shared_lock() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).unwrap().close().unwrap();
     let looking = fs::File::open(dir.path().join(".lock")).unwrap();
@@ -206,7 +206,7 @@ fn a_folder_that_is_only_looked_at_can_be_opened() {
 }
 
 #[test]
-fn a_folder_of_another_format_is_refused() {
+fn directory_of_another_format_is_rejected() {
     for content in ["highwater.format=2\ncluster.id=x\n", "version=1\ncluster.id=x\nnode.id=1\n"] {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("meta.properties"), content).unwrap();
@@ -215,7 +215,7 @@ fn a_folder_of_another_format_is_refused() {
 }
 
 #[test]
-fn topics_come_and_go() {
+fn topics_can_be_created_deleted_and_recreated() {
     let bench = Bench::new();
     bench.topic(&[]).put(batch(&[1]));
     let first = bench.log.topic("t").unwrap().id;
@@ -245,7 +245,7 @@ fn topics_come_and_go() {
 }
 
 #[test]
-fn settings_change_and_stay() {
+fn changed_settings_apply_and_survive_a_restart() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let text = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -264,7 +264,7 @@ fn settings_change_and_stay() {
 }
 
 #[test]
-fn an_unclean_start_raises_the_epoch_where_records_are_shown_early() {
+fn unclean_start_raises_the_epoch_of_non_durable_topics() {
     for (flush, raised) in [("durable", 0), ("interval", 1), ("os", 1)] {
         let bench = Bench::new();
         let partition = bench.topic(&[("highwater.flush", flush)]);
@@ -310,7 +310,7 @@ fn reads_are_whole_batches_within_bounds() {
 }
 
 #[test]
-fn a_missing_list_of_topics_is_refused_where_partitions_stand() {
+fn missing_catalog_is_rejected_if_partitions_exist() {
     let bench = Bench::new();
     bench.topic(&[]).put(numbered(7, 0, 0, 3));
     let Bench { log, dir } = bench;
@@ -327,7 +327,7 @@ fn a_missing_list_of_topics_is_refused_where_partitions_stand() {
 }
 
 #[test]
-fn a_topic_is_not_made_over_a_folder_that_the_list_forgot() {
+fn topic_is_not_created_over_an_uncatalogued_folder() {
     let bench = Bench::new();
     bench.topic(&[]).put(numbered(7, 0, 0, 3));
     let Bench { log, dir } = bench;

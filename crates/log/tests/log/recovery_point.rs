@@ -63,7 +63,7 @@ fn assert_damaged(bench: &Bench, due: &str) {
 }
 
 #[test]
-fn a_flip_below_the_point_is_damage_and_nothing_is_cut() {
+fn corruption_below_the_recovery_point_is_reported_not_truncated() {
     // Corrupt the offset, length, magic byte, checksum and a record, in the first, middle and last
     // batch.
     let places = [0, 2, 4].map(|number| [7, 11, 16, 18, 65].map(|within| (number, within)));
@@ -84,7 +84,7 @@ fn a_flip_below_the_point_is_damage_and_nothing_is_cut() {
 }
 
 #[test]
-fn a_flip_after_a_clean_stop_is_not_cut_by_a_later_start() {
+fn corruption_after_a_clean_shutdown_is_not_truncated_later() {
     let bench = filled(5).restart();
     assert!(point(&bench).exists(), "it is written at the stop");
     let bytes = flip(&bench, 2 * size() + 65);
@@ -96,7 +96,7 @@ fn a_flip_after_a_clean_stop_is_not_cut_by_a_later_start() {
 }
 
 #[test]
-fn a_segment_that_ends_below_the_point_is_damage() {
+fn segment_that_ends_below_the_recovery_point_is_damage() {
     for left in [3 * size(), 3 * size() + 10, 0] {
         let bench = filled(5);
         bench.log.housekeep(NOW);
@@ -109,7 +109,7 @@ fn a_segment_that_ends_below_the_point_is_damage() {
 }
 
 #[test]
-fn what_is_cut_above_the_point_with_batches_behind_it_is_kept_aside() {
+fn valid_batches_truncated_above_the_recovery_point_are_saved() {
     let bench = filled(2);
     bench.log.housekeep(NOW);
     for _ in 0..3 {
@@ -139,7 +139,7 @@ fn what_is_cut_above_the_point_with_batches_behind_it_is_kept_aside() {
 }
 
 #[test]
-fn a_torn_end_above_the_point_is_cut_and_nothing_is_kept() {
+fn torn_tail_above_the_recovery_point_is_truncated_without_a_copy() {
     for torn in [vec![0; 700], batch(&[5; 9])[..80].to_vec(), vec![1]] {
         let bench = filled(2);
         bench.log.housekeep(NOW);
@@ -161,7 +161,7 @@ fn a_torn_end_above_the_point_is_cut_and_nothing_is_kept() {
 }
 
 #[test]
-fn a_point_is_no_higher_than_what_a_truncation_left() {
+fn truncation_resets_the_recovery_point() {
     let bench = filled(5);
     bench.log.housekeep(NOW);
     bench.partition().truncate(2).unwrap();
@@ -175,7 +175,7 @@ fn a_point_is_no_higher_than_what_a_truncation_left() {
 }
 
 #[test]
-fn without_a_whole_point_a_start_is_as_before() {
+fn missing_or_corrupt_recovery_point_allows_truncation() {
     for content in [None, Some(""), Some("00000000000000000005 00000000\n"), Some("ü")] {
         let bench = filled(5);
         bench.log.housekeep(NOW);

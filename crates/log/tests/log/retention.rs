@@ -12,7 +12,7 @@ const DAY: i64 = 24 * 60 * 60 * 1000;
 const TEN_YEARS: i64 = 3653 * DAY;
 
 #[test]
-fn ten_year_old_rows_survive_under_the_time_of_append() {
+fn old_rows_survive_retention_with_log_append_time() {
     // Rule L5: the record's time is that of the append; the source's time is a field of the header.
     let bench = Bench::new();
     let partition = bench.topic(&[
@@ -30,7 +30,7 @@ fn ten_year_old_rows_survive_under_the_time_of_append() {
 
 /// As in Kafka, the active segment is rolled and deleted if all records have expired.
 #[test]
-fn the_active_segment_goes_once_all_are_over_their_time() {
+fn active_segment_is_deleted_once_all_records_expire() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[NOW - 8 * DAY]));
@@ -47,7 +47,7 @@ fn the_active_segment_goes_once_all_are_over_their_time() {
 
 /// Records that are held, not yet visible or blocked by an open transaction are not deleted.
 #[test]
-fn the_active_segment_stays_for_those_who_need_it() {
+fn active_segment_with_held_or_invisible_records_is_kept() {
     let bench = Bench::new();
     let partition = bench.topic(&[("highwater.hold.audit", "1")]);
     partition.put(batch(&[5, 6]));
@@ -67,7 +67,7 @@ fn segments(bench: &Bench) -> usize {
 }
 
 #[test]
-fn ten_year_old_rows_go_under_the_producers_time() {
+fn old_rows_expire_with_create_time() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[NOW - TEN_YEARS]));
@@ -85,7 +85,7 @@ fn a_topic_that_is_only_compacted_loses_nothing() {
 }
 
 #[test]
-fn an_idle_segment_ends_in_time() {
+fn idle_segment_rolls_after_segment_ms() {
     let bench = Bench::new();
     let partition = bench.topic(&[("segment.ms", "1000")]);
     partition.put(batch(&[5]));
@@ -98,7 +98,7 @@ fn an_idle_segment_ends_in_time() {
 }
 
 #[test]
-fn the_log_start_stays_up_after_a_kill() {
+fn raised_log_start_survives_a_kill() {
     let bench = Bench::new();
     let partition = bench.topic(&[("retention.bytes", "1")]);
     for _ in 0..3 {
@@ -119,7 +119,7 @@ fn the_log_start_stays_up_after_a_kill() {
 }
 
 #[test]
-fn at_the_total_limit_appends_wait_until_something_goes() {
+fn appends_are_rejected_at_the_total_limit_until_space_is_freed() {
     let dir = tempfile::tempdir().unwrap();
     let most = 4 * batch(&[1]).len() as u64 + 10;
     let config = LogConfig { total_max_bytes: Some(most), ..support::manual() };
@@ -154,7 +154,7 @@ fn at_the_total_limit_appends_wait_until_something_goes() {
 }
 
 #[test]
-fn at_the_total_limit_retention_comes_early() {
+fn retention_runs_early_at_the_total_limit() {
     let dir = tempfile::tempdir().unwrap();
     let size = batch(&[1]).len() as u64;
     let config = LogConfig {

@@ -46,7 +46,7 @@ fn slice(partition: &Partition, offset: i64, most: usize) -> Option<Slice> {
 }
 
 #[test]
-fn what_is_sent_is_what_is_read() {
+fn sent_bytes_equal_read_bytes() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     for number in 0..3000 {

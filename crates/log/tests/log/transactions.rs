@@ -62,7 +62,7 @@ fn mixed(bench: &Bench) -> std::sync::Arc<Partition> {
 }
 
 #[test]
-fn an_open_transaction_holds_readers_back_until_its_marker_is_safe() {
+fn open_transaction_blocks_readers_until_its_marker_is_synced() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let mut watcher = partition.watermarks();
@@ -89,7 +89,7 @@ fn an_open_transaction_holds_readers_back_until_its_marker_is_safe() {
 }
 
 #[test]
-fn what_is_shown_at_once_is_held_back_at_once() {
+fn last_stable_offset_needs_no_sync_with_os_flush() {
     let bench = Bench::new();
     let partition = bench.topic(&[("highwater.flush", "os")]);
     partition.try_put(part(7, 0, 0, 2)).unwrap();
@@ -100,7 +100,7 @@ fn what_is_shown_at_once_is_held_back_at_once() {
 }
 
 #[test]
-fn aborted_transactions_are_told_where_they_reach() {
+fn reads_list_the_overlapping_aborted_transactions() {
     let bench = Bench::new();
     let partition = mixed(&bench);
     // Producer 3's transaction is open from offset 3.
@@ -120,7 +120,7 @@ fn aborted_transactions_are_told_where_they_reach() {
 }
 
 #[test]
-fn the_transaction_index_is_kafkas() {
+fn transaction_index_format_matches_kafka() {
     let bench = Bench::new();
     let partition = mixed(&bench);
     abort(&partition, 3);
@@ -140,7 +140,7 @@ fn the_transaction_index_is_kafkas() {
 }
 
 #[test]
-fn a_start_finds_open_and_aborted_transactions() {
+fn recovery_finds_open_and_aborted_transactions() {
     let states = |partition: &Partition| {
         let state = |state: ProducerState| (state.producer_id, state.transaction_start);
         partition.producer_states().into_iter().map(state).collect::<Vec<_>>()
@@ -173,7 +173,7 @@ fn a_start_finds_open_and_aborted_transactions() {
 }
 
 #[test]
-fn a_lost_or_damaged_transaction_index_is_made_again() {
+fn lost_or_damaged_transaction_index_is_rebuilt() {
     for damage in [None, Some(vec![]), Some(vec![0; 34]), Some(vec![0; 33]), Some(vec![1; 68])] {
         let bench = Bench::new();
         let partition = mixed(&bench);
@@ -200,7 +200,7 @@ fn a_lost_or_damaged_transaction_index_is_made_again() {
 }
 
 #[test]
-fn a_cut_takes_the_markers_behind_it_with_it() {
+fn truncating_a_marker_reopens_its_transaction() {
     let bench = Bench::new();
     let partition = mixed(&bench);
     partition.roll().unwrap();
@@ -218,7 +218,7 @@ fn a_cut_takes_the_markers_behind_it_with_it() {
 }
 
 #[test]
-fn the_index_goes_with_its_segment_and_the_log_start_sets_readers_free() {
+fn delete_records_removes_the_index_and_raises_the_stable_offset() {
     let bench = Bench::new();
     let partition = mixed(&bench);
     partition.roll().unwrap();
@@ -294,7 +294,7 @@ fn only_a_coordinator_writes_without_sequence_numbers() {
 }
 
 #[test]
-fn a_batch_verified_for_a_transaction_that_ended_meanwhile_is_refused() {
+fn verified_batch_is_rejected_if_its_transaction_has_ended() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(part(7, 0, 0, 1));
@@ -308,7 +308,7 @@ fn a_batch_verified_for_a_transaction_that_ended_meanwhile_is_refused() {
 }
 
 #[test]
-fn a_batch_that_was_not_verified_comes_before_those_behind_it() {
+fn batch_pending_verification_blocks_higher_sequences() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     let begin = |sequence| {
@@ -348,7 +348,7 @@ fn open_at(timestamp: i64) -> Bytes {
 }
 
 #[test]
-fn list_offsets_heeds_what_is_not_committed() {
+fn list_offsets_respects_the_isolation_level() {
     use Isolation::{ReadCommitted, ReadUncommitted};
     use OffsetSpec::{Latest, MaxTimestamp};
     let bench = Bench::new();
@@ -378,7 +378,7 @@ fn list_offsets_heeds_what_is_not_committed() {
 }
 
 #[test]
-fn a_new_epoch_changes_the_epoch_of_the_end_alone() {
+fn empty_leader_epoch_changes_only_the_latest_offset_result() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[100]));
@@ -390,7 +390,7 @@ fn a_new_epoch_changes_the_epoch_of_the_end_alone() {
 }
 
 #[test]
-fn a_stamping_topic_stamps_markers() {
+fn markers_get_log_append_time() {
     let bench = Bench::new();
     let partition = bench.topic(&[("message.timestamp.type", "LogAppendTime")]);
     partition.put(part(7, 0, 0, 1));
@@ -399,7 +399,7 @@ fn a_stamping_topic_stamps_markers() {
 }
 
 #[test]
-fn a_silent_producer_is_forgotten_unless_its_transaction_is_open() {
+fn idle_producer_expires_unless_its_transaction_is_open() {
     let dir = tempfile::tempdir().unwrap();
     let hour = 3_600_000;
     let open = || {
@@ -433,7 +433,7 @@ fn a_silent_producer_is_forgotten_unless_its_transaction_is_open() {
 }
 
 #[test]
-fn a_marker_is_taken_where_the_log_is_full() {
+fn marker_is_accepted_when_the_log_is_full() {
     let bench = Bench::new();
     let partition = bench.topic(&[("max.message.bytes", "100")]);
     partition.put(part(7, 0, 0, 1));
@@ -444,7 +444,7 @@ fn a_marker_is_taken_where_the_log_is_full() {
 }
 
 #[test]
-fn a_folder_from_before_transactions_opens() {
+fn directory_without_transaction_indexes_opens() {
     let bench = Bench::new();
     let partition = bench.topic(&[]);
     partition.put(batch(&[1]));

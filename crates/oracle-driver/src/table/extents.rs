@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_cut_across_its_extents_in_the_order_of_row_ids() {
+    fn cuts_cross_extents_in_rowid_order() {
         let [first, second] =
             ["AAAR3qAAEAAAACAAAA", "AAAR3qAAFAAAAAIAAA"].map(|id| Block::of(id).unwrap());
         let cuts = every_nth(vec![(second, 8), (first, 8)], 6);

@@ -47,7 +47,7 @@ fn a_database_is_found_by_service_sid_redirect_and_the_second_address_of_a_list(
 }
 
 #[test]
-fn tls_trusts_the_wallet_and_nobody_else() {
+fn tls_trusts_only_the_wallet() {
     let [own, other] = [(); 2].map(|()| Certificate::self_signed(&["localhost"]));
     let rig = rig(Listening { tls: Some(own.server_config()), ..Listening::default() });
     let wallet = [("cdc.database.wallet.location", rig.folder.path().to_str().unwrap())];
@@ -59,7 +59,7 @@ fn tls_trusts_the_wallet_and_nobody_else() {
 }
 
 #[test]
-fn what_is_refused_has_its_class_and_no_password() {
+fn logon_errors_are_classified_and_contain_no_password() {
     let rig = rig(Listening::default());
     for (key, value, class) in [
         ("cdc.database.password", "hush", ErrorClass::Privilege),
@@ -75,7 +75,7 @@ fn what_is_refused_has_its_class_and_no_password() {
 }
 
 #[test]
-fn what_makes_the_driver_panic_at_a_logon_is_an_error_with_the_remedy() {
+fn driver_panic_at_logon_becomes_an_error_with_a_remedy() {
     for listening in [
         Listening { only_11g_verifier: true, ..Listening::default() },
         Listening { native_encryption: true, ..Listening::default() },
@@ -86,7 +86,7 @@ fn what_makes_the_driver_panic_at_a_logon_is_an_error_with_the_remedy() {
 }
 
 #[test]
-fn a_port_that_never_answers_is_given_up() {
+fn logon_times_out_on_a_silent_port() {
     let (rig, silent) = (rig(Listening::default()), TcpListener::bind("127.0.0.1:0").unwrap());
     let mut settings =
         rig.settings(&[("cdc.database.port", &silent.local_addr().unwrap().port().to_string())]);
@@ -99,7 +99,7 @@ fn a_port_that_never_answers_is_given_up() {
 }
 
 #[test]
-fn nobody_waits_for_a_server_that_is_frozen() {
+fn frozen_server_blocks_neither_calls_nor_drop() {
     let (rig, began) = (rig(Listening::default()), Instant::now());
     let mut settings = rig.settings(&[]);
     settings.queries.timeout = Duration::from_secs(5);

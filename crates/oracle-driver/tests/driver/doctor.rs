@@ -90,7 +90,7 @@ fn identity_invisible_and_extended_columns_are_no_errors() {
 }
 
 #[test]
-fn some_rules_go_by_the_configuration() {
+fn some_rules_depend_on_the_configuration() {
     let rig = Rig::of(SimulationSettings {
         threads: 2,
         has_primary_keys: false,
@@ -116,7 +116,7 @@ fn logs_that_switch_often_are_found() {
 }
 
 #[test]
-fn a_profile_that_has_no_time_ends() {
+fn profile_fails_when_its_timeout_is_zero() {
     let rig = rig();
     let settings = rig.settings(&[]);
     let topology =
@@ -152,7 +152,7 @@ fn a_position_of_another_database_or_without_redo_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_script_grants_what_is_asked_and_the_doctor_only_reads() {
+async fn script_grants_exactly_what_is_used_and_the_doctor_only_reads() {
     let rig = Rig::of(SimulationSettings {
         pdbs: 1,
         has_primary_keys: false,

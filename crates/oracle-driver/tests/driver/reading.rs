@@ -57,7 +57,7 @@ fn invisible_columns_are_captured_and_temporary_tables_are_not() {
 }
 
 #[test]
-fn views_and_dictionary_say_the_same() {
+fn views_and_dictionary_match_the_simulation() {
     let rig = rich(Profile::V19);
     let (came, owed) = both(&rig, &[], |session| {
         let mut objects = session.table_objects().unwrap();
@@ -90,7 +90,7 @@ fn rows(session: &mut dyn Session, query: &RowQuery) -> Vec<RedoRow> {
 }
 
 #[test]
-fn the_where_of_a_step_selects_what_the_engine_asks_for() {
+fn mining_query_selects_the_requested_rows() {
     for profile in [Profile::V19, Profile::V23] {
         let rig = rich(profile);
         let objects = rig.simulation.session().table_objects().unwrap();
@@ -166,7 +166,7 @@ pub(crate) fn table(
 }
 
 #[test]
-fn a_table_is_read_whole_and_once_by_its_key_and_by_row_id() {
+fn every_row_is_read_once_by_key_and_by_rowid() {
     let rig = rich(Profile::V19);
     for layout in layouts(&mut rig.simulation.session())
         .into_iter()

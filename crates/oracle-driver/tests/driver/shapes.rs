@@ -36,7 +36,7 @@ async fn several_pluggable_databases_are_read_and_nothing_is_written() {
 }
 
 #[test]
-fn a_pluggable_database_that_is_closed_has_not_lost_its_tables() {
+fn closed_pdb_is_a_transient_error_and_not_a_loss_of_tables() {
     let rig = Rig::of(of_pdbs(2));
     let [mut of_all, mut of_first] =
         ["", "PDB1"].map(|pdbs| rig.session(&[("cdc.database.pdbs", pdbs)]).unwrap());
@@ -62,7 +62,7 @@ async fn a_misspelt_pluggable_database_and_a_missing_grant_stop_the_start() {
 
 /// An RDS tenant database works this way.
 #[tokio::test(flavor = "multi_thread")]
-async fn inside_of_a_pluggable_database_no_log_is_named() {
+async fn mining_inside_a_pdb_adds_no_log_files() {
     let rig = Rig::of(SimulationSettings { is_in_pdb: true, ..of_pdbs(1) });
     let mut task = rig.task(&[], &[]).await.unwrap();
     task.until(is_event("snapshot-complete")).await;
@@ -92,7 +92,7 @@ async fn a_standby_is_read_from_its_archive_and_its_dictionary_built_on_the_prim
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_is_refused_is_told_and_stops_nothing() {
+async fn denied_dictionary_build_is_reported_and_capture_continues() {
     let rig = Rig::of(of_pdbs(1));
     rig.instance.shape().denied.insert("DBMS_LOGMNR_D.BUILD".to_owned());
     let mut task = rig.task(&[("cdc.dictionary.build.interval.ms", "60000")], &[]).await.unwrap();

@@ -47,13 +47,13 @@ mod tests {
     use crate::{Scn, Xid};
 
     #[test]
-    fn it_is_read_as_oracle_shows_it() {
+    fn position_text_resembles_oracles_address_format() {
         let address = RedoAddress { sequence: 42, block: 8000, byte: 16, ssn: 3 };
         assert_eq!(ordered(RedoThread(1), address), "1/0000002a.00001f40.0010.00000003");
     }
 
     #[test]
-    fn what_has_no_address_has_no_lane() {
+    fn row_without_an_address_has_no_lane() {
         let at = RedoPoint { thread: RedoThread(2), scn: Scn(255), address: None };
         let key = TransactionKey { container: 3, xid: Xid { usn: 5, slot: 12, sequence: 614 } };
         assert_eq!(place(&at, &key), (None, "2/scn.00000000000000ff.3:5.12.614".to_owned()));
@@ -81,7 +81,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn its_byte_order_is_the_order_of_the_log(a in address(), b in address()) {
+        fn byte_order_of_position_text_is_redo_order(a in address(), b in address()) {
             let text = |address| ordered(RedoThread(1), address);
             prop_assert_eq!(text(a).as_bytes().cmp(text(b).as_bytes()), a.cmp(&b));
         }

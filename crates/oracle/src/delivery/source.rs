@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_written_as_it_formats_itself() {
+    fn short_rs_id_matches_the_general_formatter() {
         let address = |(sequence, block, byte)| RedoAddress { sequence, block, byte, ssn: 0 };
         for usual in [(0, 0, 0), (7, 8, 16), (0xff_ffff, 0xffff_ffff, 0xffff)].map(address) {
             assert_eq!(short_rs_id(usual).unwrap(), usual.rs_id().as_bytes());

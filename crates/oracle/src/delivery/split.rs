@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_cut_where_a_limit_is_reached_and_never_at_its_end() {
+    fn splits_at_a_limit_but_never_after_the_last_change() {
         let limits = SplitLimits { records: 2, bytes: 100 };
         assert_eq!(cuts(limits, &[(1, 1); 5]), [false, true, false, true, false]);
         assert_eq!(cuts(limits, &[(1, 1); 2]), [false, false]);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_by_its_changes_before_the_first_cut_and_by_its_bytes_behind_it() {
+    fn split_by_count_is_known_upfront_and_by_bytes_after_the_first_cut() {
         let limits = SplitLimits { records: 2, bytes: 100 };
         assert!(Split::new(limits, 3).is_split());
         let mut split = Split::new(limits, 2);

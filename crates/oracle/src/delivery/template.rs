@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_is_filled() {
+    fn template_variables_are_substituted() {
         assert_eq!(filled(None, None), "shop.HR.EMP");
         assert_eq!(filled(None, Some("PDB1")), "shop.PDB1.HR.EMP");
         let all = "x-${database}/${pdb}/${schema}${table}-${prefix}$";
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused() {
+    fn invalid_template_is_rejected() {
         for (template, part) in
             [("${owner}", "${owner} is an unknown variable"), ("a${table", "no closing")]
         {

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_the_topic_of_its_name() {
+    fn topic_is_named_after_its_table() {
         let mut names = names(None);
         assert!(names.are_per_table());
         for (owner, name, topic) in [
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_can_have_is_refused() {
+    fn invalid_or_reserved_topic_name_is_rejected() {
         let mut names = names(Some("${table}"));
         for name in ["shop.cdc.ops", "shop.cdc.heartbeat", "shop.schema", "..", &"T".repeat(250)] {
             let error = names.topic(&table("HR", name)).unwrap_err();
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_journal_is_kept_for_ever() {
+    fn only_the_journal_topic_is_compacted() {
         let kept = |topic: SideTopic| (topic.name, topic.keeps == Keeps::Newest);
         let side: Vec<_> = OwnTopics::of("shop").side().into_iter().map(kept).collect();
         let expected = [
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trail_takes_all() {
+    fn trail_receives_all_tables() {
         let mut names = TopicNames::new(TableTopics::Trail("shop".into()), OwnTopics::of("shop"));
         assert_eq!(names.topic(&table("HR", "A$B")).unwrap().as_ref(), "shop");
         assert_eq!(names.topic(&table("HR", "A#B")).unwrap().as_ref(), "shop");

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_without_a_thread_becomes_that_of_the_first_row() {
+    fn threadless_mark_takes_the_thread_of_the_first_row() {
         let mut advance = resume(Marks::AnyThread(address(5, 9)));
         let inclusive = RowMark { thread: None, address: address(5, 9), is_inclusive: true };
         assert_eq!(advance.row_marks(), [inclusive]);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_without_a_mark_is_told_by_scn() {
+    fn thread_without_a_mark_is_filtered_by_scn() {
         let advance = resume(threads(&[(ONE, address(5, 9))]));
         assert!(advance.is_applied(&at(TWO, 99, address(900, 1))));
         assert!(!advance.is_applied(&at(TWO, 100, address(1, 1))));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_thread_is_marked_where_its_log_begins() {
+    fn idle_thread_is_marked_at_the_start_of_its_log() {
         let mut advance = resume(Marks::None);
         advance.apply(&at(ONE, 100, address(5, 9)));
         let logs =
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_whose_logs_were_read_to_their_end_waits_for_the_next() {
+    fn fully_read_thread_is_marked_at_its_next_log() {
         let mut advance = resume(Marks::None);
         advance.complete(Scn(110), &[log(ONE, 5, 90, Scn(110))]);
         assert_eq!(advance.cursor().mark(ONE), Some(RedoAddress::start_of_log(6)));

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_to_be_harmless_changes_nothing() {
+    fn known_harmless_statements_change_nothing() {
         assert_all(
             DdlReach::Nothing,
             &[

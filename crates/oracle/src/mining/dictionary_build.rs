@@ -123,20 +123,20 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_complete_build_is_taken_and_every_log_since() {
+    fn newest_complete_build_and_all_later_logs_are_chosen() {
         assert_eq!(chosen(&logs(&[(1, 2), (3, 4)])), Ok(vec![3, 4, 5, 6]));
         assert_eq!(chosen(&logs(&[(2, 2)])), Ok(vec![2, 3, 4, 5, 6]));
     }
 
     #[test]
-    fn a_build_that_was_not_complete_when_the_step_begins_is_none() {
+    fn build_incomplete_at_the_step_start_is_ignored() {
         assert_eq!(chosen(&logs(&[(1, 2), (5, 6)])), Ok(vec![1, 2, 3, 4, 5, 6]));
         let error = chosen(&logs(&[(5, 6)])).unwrap_err();
         assert_eq!(error.code, Code::DictionaryUnavailable);
     }
 
     #[test]
-    fn a_build_whose_ends_are_deleted_gives_way_to_an_older_one() {
+    fn purged_build_log_makes_the_dictionary_unavailable() {
         for gone in [2, 3] {
             let mut listed = logs(&[(1, 1), (3, 4)]);
             listed[gone].place = LogPlace::Archived { is_purged: true };
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_gone_since_the_build_stops() {
+    fn missing_log_after_the_build_is_an_error() {
         let mut listed = logs(&[(2, 3)]);
         listed.remove(4);
         let error = chosen(&listed).unwrap_err();

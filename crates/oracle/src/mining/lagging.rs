@@ -50,7 +50,7 @@ mod tests {
                            HEXTORAW('c102')";
 
     #[test]
-    fn names_of_places_are_found() {
+    fn positional_column_names_are_detected() {
         assert!(is_lagging(&with(2, GENERIC)));
         let string = with(2, &format!("BEGIN Stmt := '{}';", GENERIC.replace('\'', "''")));
         assert!(is_lagging(&RedoRow { operation: Operation::StringBegin, ..string }));
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn other_rows_are_not_taken_for_it() {
+    fn other_rows_are_not_considered_lagging() {
         assert!(!is_lagging(&with(0, GENERIC)));
         assert!(!is_lagging(&with(3, GENERIC)));
         assert!(!is_lagging(&with(2, "update \"A\".\"B\" set \"COL A\" = '1'")));

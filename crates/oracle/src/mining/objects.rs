@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_named_by_its_object_and_then_by_itself() {
+    fn row_table_is_found_by_object_then_by_name() {
         let objects = captured(&[(1, "EMP")]);
         assert_eq!(*objects.table_of(&row_of(1, None)).unwrap(), table("EMP"));
         assert_eq!(*objects.table_of(&row_of(1, Some("WRONG"))).unwrap(), table("EMP"));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_dropped_ahead_stays_until_its_ddl_comes_by() {
+    fn dropped_table_stays_captured_until_its_ddl_is_mined() {
         let mut objects = captured(&[(1, "EMP"), (2, "DEPT")]);
         let now = [(1, "EMP"), (3, "NEW")];
         let changes = objects.refresh(listed(&now), Some(&table("NEW")));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_renamed_ahead_keeps_its_name_until_its_ddl_comes_by() {
+    fn renamed_table_keeps_its_name_until_its_ddl_is_mined() {
         for cause in ["EMP", "NEW"] {
             let mut objects = captured(&[(1, "EMP"), (2, "DEPT")]);
             let now = [(1, "NEW"), (2, "DEPT")];
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_is_renamed_out_of_the_patterns_leaves_with_its_ddl() {
+    fn table_renamed_out_of_the_filter_is_removed_at_its_ddl() {
         let mut objects = captured(&[(1, "EMP")]);
         objects.refresh(listed(&[(1, "ARCHIVE")]), None);
         assert_eq!(objects.ids(), [id(1)]);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ddl_of_columns_cuts_only_at_a_captured_table() {
+    fn column_ddl_ends_the_step_only_for_a_captured_table() {
         let objects = captured(&[(1, "EMP")]);
         let ddl = |name: Option<&str>, sql: &str| {
             objects.is_cut_by(&RedoRow { sql_redo: Some(sql.to_owned()), ..row_of(1, name) })

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_codes() {
+    fn known_codes_have_the_expected_class() {
         for (code, expected) in [
             (3113, ErrorClass::Transient),
             (16_331, ErrorClass::Transient),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recursive_error_is_what_it_wraps() {
+    fn recursive_error_is_classified_by_the_error_it_wraps() {
         let lost = "ORA-00604: error occurred at recursive SQL level 1\nORA-01284: file /a/1_7.arc \
                     cannot be opened\nORA-00308: cannot open archived log";
         assert_eq!(class(lost), (Some(1284), ErrorClass::LogPurged));
@@ -191,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn a_code_of_the_configuration_is_transient() {
+    fn configured_code_is_transient() {
         let classes = OraClasses::with_transient([600, 308]);
         assert_eq!(classes.class_of(600), ErrorClass::Transient);
         assert_eq!(classes.class_of(308), ErrorClass::Transient);
     }
 
     #[test]
-    fn codes_of_the_configuration_are_read() {
+    fn configured_codes_are_parsed() {
         assert_eq!(parse_code(" ORA-00600 "), Some(600));
         for text in ["600", "ORA-", "ORA-x", "ORA-123456", "ora-1", "ORA-+1"] {
             assert_eq!(parse_code(text), None, "{text}");
@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn no_text_breaks_the_search_for_codes() {
+    fn code_search_tolerates_malformed_text() {
         assert_eq!(codes("ORA-").count(), 0);
         assert_eq!(codes("ORA-99999999999999 ORA-7é ORA-ORA-00001").collect::<Vec<_>>(), [7, 1]);
     }
 
     #[test]
-    fn what_is_in_no_list_stops_and_says_so() {
+    fn unlisted_code_stops_as_an_unrecognized_error() {
         let stopped = stop(&OraClasses::default().read("ORA-00600: internal error"));
         assert_eq!(stopped.code, Code::TransientDatabase);
         assert!(stopped.what.contains("unrecognized error") && stopped.what.contains("ORA-00600"));

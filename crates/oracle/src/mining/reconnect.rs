@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_ends() {
+    fn exhausted_budget_is_an_error() {
         let mut backoff = Backoff::new(Duration::from_secs(3));
         assert!(backoff.next(Duration::from_millis(2_999), 0, &lost()).is_ok());
         let error = backoff.next(Duration::from_secs(3), 0, &lost()).unwrap_err();

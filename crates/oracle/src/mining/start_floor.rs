@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn below_it_what_was_open_or_may_have_begun_since() {
+    fn below_the_floor_only_open_or_later_transactions_are_kept() {
         let floor = floor();
         assert!(floor.keeps(&row(1, 20, 1, Operation::Insert, transaction(1))));
         assert!(!floor.keeps(&row(1, 20, 2, Operation::Insert, transaction(2))));

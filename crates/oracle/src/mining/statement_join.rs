@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_become_one_row_and_what_is_behind_waits() {
+    fn pieces_are_joined_and_later_rows_wait() {
         let mut join = StatementJoin::default();
         join.push(piece(1, "a", true));
         join.push(piece(2, "x", false));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_one_address_are_statements_of_their_own_unless_they_go_on() {
+    fn rows_with_one_address_are_separate_unless_continued() {
         let mut join = StatementJoin::default();
         for text in ["a", "b"] {
             join.push(piece(1, text, false));

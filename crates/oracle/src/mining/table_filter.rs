@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn alternatives_are_held_together() {
+    fn every_alternative_must_match_the_whole_name() {
         let filter = filter(&[r"HR\.A|HR\.B"], &[], false);
         assert!(filter.captures(&table(None, "HR", "B")));
         assert!(!filter.captures(&table(None, "HR", "AX")));
     }
 
     #[test]
-    fn exclusion_wins_and_containers_count() {
+    fn exclusion_wins_and_the_pdb_is_part_of_the_name() {
         let filter = filter(&[r"PDB1\.HR\..*"], &[r".*\.TMP_.*"], false);
         assert!(filter.captures(&table(Some("PDB1"), "HR", "EMP")));
         assert!(!filter.captures(&table(Some("PDB1"), "HR", "TMP_1")));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn case_counts_where_it_is_told_to() {
+    fn matching_is_case_sensitive_when_configured() {
         let filter = filter(&[r"HR\.Emp"], &[], true);
         assert!(filter.captures(&table(None, "HR", "Emp")));
         assert!(!filter.captures(&table(None, "HR", "EMP")));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_regular_expression_is_refused() {
+    fn invalid_regular_expression_is_rejected() {
         assert!(TableFilter::new(&["HR.(".to_owned()], &[], false).is_err());
         assert!(ColumnFilter::new(&["*".to_owned()], false).is_err());
     }

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn malformed_address_is_rejected() {
         for text in ["", "0x", "00002a.00001f40.0010", "0x1.2", "0x1.2.3.4", "0x+1.2.3", "0xg.0.0"]
         {
             assert!(RedoAddress::parse(text, 0).is_err(), "{text:?}");

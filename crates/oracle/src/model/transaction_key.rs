@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_back() {
+    fn key_round_trips_through_text() {
         let key: TransactionKey = "3:5.12.614".parse().unwrap();
         assert_eq!(key.container, 3);
         assert_eq!(key.xid, Xid { usn: 5, slot: 12, sequence: 614 });
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn malformed_key_is_rejected() {
         for text in ["", "1.2", "1.2.3.4", "a:1.2.3", "1:2", "1.2.-3"] {
             assert!(text.parse::<TransactionKey>().is_err(), "{text:?}");
         }

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes_first() {
+    fn oldest_released_transaction_is_evicted_first() {
         let released: Released = (0..258).map(key).collect();
         assert_eq!(released.iter().count(), 256);
         assert!(!released.contains(key(1)) && released.contains(key(2)));

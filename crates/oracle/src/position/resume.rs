@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn without_open_work_reading_goes_on_at_the_cursor() {
+    fn without_open_work_reading_resumes_at_the_cursor() {
         let marks = Marks::Threads([(RedoThread(1), address(9))].into());
         let cursor = Cursor { scn: Scn(50), marks };
         let resume = |thread| {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn open_work_holds_its_own_thread_back_in_both_numbers() {
+    fn open_work_holds_back_scn_and_address_of_its_own_thread() {
         let late: OpenBounds = [row(40, Some(5)), row(30, Some(6))].into_iter().collect();
         assert_eq!(resume(point(50, Some(9)), &late, RedoThread(1)), point(30, Some(5)));
         assert_eq!(resume(point(50, Some(9)), &late, RedoThread(2)), point(50, Some(9)));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn where_one_side_has_no_address_that_of_the_open_work_decides() {
+    fn open_work_decides_the_address_if_one_side_has_none() {
         let open: OpenBounds = [row(40, Some(5))].into_iter().collect();
         assert_eq!(resume(point(50, None), &open, RedoThread(1)), point(40, Some(5)));
         let bare: OpenBounds = [row(40, Some(5)), row(45, None)].into_iter().collect();
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn it_never_moves_backwards() {
+    fn resume_point_never_moves_backwards() {
         let at = point(50, Some(9));
         assert_eq!(at.advanced_to(point(60, Some(8))), at);
         assert_eq!(at.advanced_to(point(70, None)), at);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_address_is_forward_under_a_lower_scn_too() {
+    fn later_address_advances_even_with_a_lower_scn() {
         for late in [point(40, Some(10)), point(40, Some(9))] {
             assert_eq!(point(50, Some(9)).advanced_to(late), late);
         }

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_row_that_lent_its_address_stands_before_the_mark() {
+    fn row_whose_address_the_mark_borrowed_precedes_the_mark() {
         let lane = lane(Some(commit(5, 100, Some(20))), TWO_OF_THREE);
         let rule = |commit| rule(&commit, 3, &lane, None, None).unwrap();
         assert_eq!(rule(commit(9, 130, Some(20))), Skip::Whole);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_there_is_counts_as_all() {
+    fn acknowledged_count_at_or_above_the_size_skips_all() {
         let of = |changes, of, size| {
             let lane = lane(Some(commit(5, 100, Some(20))), Acknowledged::First { changes, of });
             rule(&commit(5, 100, Some(20)), size, &lane, None, None).unwrap()
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_below_the_point_that_was_resumed_from_stops() {
+    fn commit_before_the_resume_point_is_an_error() {
         let lane = lane(None, Acknowledged::All);
         let check = |commit, resumed| rule(&commit, 3, &lane, None, Some(resumed));
         let by_scn = ResumePoint { scn: Scn(100), address: None };
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_is_not_checked() {
+    fn acknowledged_commit_is_not_checked_against_the_resume_point() {
         let resumed = Some(ResumePoint { scn: Scn(200), address: None });
         let none = Acknowledged::First { changes: 0, of: Some(3) };
         let lane = lane(Some(commit(5, 100, Some(20))), none);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn before_a_first_start_a_commit_is_skipped_and_not_checked() {
+    fn commit_below_the_start_floor_is_skipped_without_a_check() {
         let lane = lane(None, Acknowledged::All);
         let resumed = Some(ResumePoint { scn: Scn(100), address: None });
         let rule = rule(&commit(5, 99, Some(30)), 3, &lane, Some(Scn(100)), resumed);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_known_by_its_row_where_its_scn_was_not_stored() {
+    fn commit_is_matched_by_address_if_its_scn_was_not_stored() {
         let lane = lane(Some(commit(5, 0, Some(20))), TWO_OF_THREE);
         let rule = |commit| rule(&commit, 3, &lane, None, None);
         assert_eq!(rule(commit(5, 100, Some(20))), Ok(Skip::First(2)));

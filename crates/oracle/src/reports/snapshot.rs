@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_completed_only_when_the_offset_says_so() {
+    fn table_is_completed_only_when_the_offset_covers_it() {
         let events = [ack("ok", "A snapshot of S.A begins."), chunk(false), chunk(true)];
         let done = json!({"table": "S.A", "state": "completed", "rows": "10", "request": "1"});
         assert_eq!(tables(&events, &Progress::default()), [done]);

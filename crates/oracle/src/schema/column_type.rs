@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_number_has_at_most_18_digits() {
+    fn integer_column_has_at_most_18_digits() {
         for (size, expected) in [
             ((None, Some(18), Some(0)), true),
             ((None, Some(18), None), true),
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_follow_what_is_read_as_a_large_object() {
+    fn only_large_object_types_have_pieces_without_a_length() {
         let names = "CLOB,NCLOB,BLOB,clob, Blob ,NCLOB(4000),XMLTYPE,BFILE,VARCHAR2,LONG RAW,JSON,";
         for name in names.split(',') {
             let is_large = name.to_uppercase().contains("LOB") || name == "XMLTYPE";
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn large_objects_are_no_keys() {
+    fn large_objects_cannot_be_keys() {
         for name in ["CLOB", "NCLOB", "BLOB", "XMLTYPE", "LONG", "BFILE", "JSON"] {
             assert!(!ColumnType::of(name).can_be_key(), "{name}");
         }

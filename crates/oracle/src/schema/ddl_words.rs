@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_in_capitals_and_names_joined() {
+    fn words_are_uppercased_and_qualified_names_joined() {
         assert_eq!(shown("alter Table hr.emp add"), ["ALTER", "TABLE", "<HR|EMP>", "ADD"]);
         assert_eq!(shown(r#"drop table "Hr"."Add""#), ["DROP", "TABLE", "<Hr|Add>"]);
         assert_eq!(shown(r#"drop table hr . /* x */ "t""#), ["DROP", "TABLE", "<HR|t>"]);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn literals_and_comments_are_none() {
+    fn literals_and_comments_are_skipped() {
         assert_eq!(shown("a 'b ''c'' -- d' e"), ["A", "E"]);
         assert_eq!(shown("a --b 'c\n d /* e ' -- */ f /*+ g */"), ["A", "D", "F"]);
         assert_eq!(shown("a q'[b ' c]' d nQ'!e'f!' g N'h' i"), ["A", "D", "G", "I"]);
@@ -221,13 +221,13 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn every_text_ends(sql in r#"[a-c'"(). \-/*\n\[\]qQnNé;]{0,60}"#) {
+        fn tokenizer_terminates_on_any_text(sql in r#"[a-c'"(). \-/*\n\[\]qQnNé;]{0,60}"#) {
             prop_assert!(words(&sql).count() <= sql.len());
         }
 
         /// Words are found whatever comments, literals and whitespace surround them.
         #[test]
-        fn what_is_no_word_hides_none(
+        fn comments_and_literals_never_hide_a_word(
             noise in prop::collection::vec(
                 prop::sample::select(vec![
                     " ", "\n", "/* drop table */", "-- x'y\"z\n", "'it''s'", "q'{a'b}'", ";",

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_source_that_there_is_gives_the_key() {
+    fn key_prefers_override_then_primary_key_then_unique_index() {
         let mut layout = indexed();
         let plain = rules("", MissingKey::Fail);
         let of_index = (KeySource::UniqueIndex("C".to_owned()), vec!["B".into(), "A".into()]);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_column_must_be_there_captured_and_of_a_plain_type() {
+    fn key_column_must_exist_be_captured_and_have_a_plain_type() {
         let error = rules("hr.t:GONE", MissingKey::RowId).choose(&keyless(), |_| false);
         assert!(error.unwrap_err().what.contains("GONE"));
         let plain = rules("", MissingKey::Fail);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_override_of_another_form_is_refused() {
+    fn malformed_override_is_rejected() {
         for text in ["HR.T", "T:A", "HR.T:", "HR.T:A,,B", ":A", "HR.T:A;hr.t:B"] {
             assert!(KeyRules::parse(text, MissingKey::Fail).is_err(), "{text:?}");
         }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_an_earlier_run_must_fit_the_rules_of_today() {
+    fn stored_key_must_match_the_current_rules() {
         let table = sample::layout(&["ID"]).name;
         let key = |source, columns: &[&str]| Key {
             source,

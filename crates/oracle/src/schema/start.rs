@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_start_reads_the_layout_from_where_it_is_certain() {
+    fn first_layout_applies_from_the_last_ddl() {
         for (last_ddl, from) in
             [(LastDdl::LongAgo, 0), (LastDdl::At(Scn(400)), 400), (LastDdl::At(Scn(501)), 501)]
         {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_goes_on_with_the_version_that_held() {
+    fn restart_resumes_with_the_version_at_the_cursor() {
         let stored = vec![version(1, 100), by_ddl(2, 200), by_ddl(3, 300)];
         for (resume, number) in [(150, 1), (200, 2), (299, 2), (300, 3), (50, 1)] {
             let resume = cursor(resume, Some(resume));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn other_columns_need_a_ddl_ahead() {
+    fn changed_columns_require_an_unread_ddl() {
         let begin = |last_ddl, resume: &Cursor| {
             let mut layouts = restored("", vec![version(1, 100)], resume);
             layouts.begin(sample::layout(&["ID", "NEW"]), last_ddl, resume)
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_or_logging_makes_a_version() {
+    fn changed_logging_creates_a_version() {
         let resume = cursor(500, Some(5));
         let mut layout = sample::layout(&["ID"]);
         layout.logging = crate::SupplementalLogging::None;
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn another_configured_key_holds_at_once_and_for_what_is_read_again() {
+    fn changed_key_setting_applies_at_once_and_to_replayed_ddl() {
         let resume = cursor(150, Some(150));
         let mut layouts = restored("hr.t:id", vec![version(1, 100), by_ddl(2, 200)], &resume);
         let begun = layouts.begin(sample::layout(&["ID"]), LastDdl::At(Scn(600)), &resume);

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_says_what_everybody_needs() {
+    fn description_has_name_key_and_types_of_captured_columns() {
         let mut version = sample::version(4, 77);
         version.table.pdb = Some("SALES".to_owned());
         version.columns.push(ColumnLayout {
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_of_somebody_else_is_refused() {
+    fn foreign_description_is_rejected() {
         let whole = sample::version(1, 77).description(("x", 0), |_| false);
         LayoutVersion::read(&whole).unwrap();
         let faults: [fn(&mut TableDescription); 5] = [

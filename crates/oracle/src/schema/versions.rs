@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_held_by_address_where_there_is_one() {
+    fn version_start_is_compared_by_address_if_available() {
         let ddl = LayoutVersion { ddl: Some(point(1, 200, 50)), ..version(2, 200) };
         // A late strand: the SCN is lower, but the address is after the DDL.
         assert!(ddl.began_by(&cursor(150, Some(60))));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_kept_from_the_one_that_holds_on() {
+    fn prune_keeps_versions_from_the_one_in_effect() {
         let mut layouts = layouts(vec![version(1, 100), version(2, 200), version(3, 300)]);
         layouts.prune(&cursor(250, None));
         let table = sample::table();

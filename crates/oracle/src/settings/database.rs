@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn it_must_be_clear_which_database_is_meant() {
+    fn missing_or_ambiguous_address_is_rejected() {
         let fault = |pairs: &[(&str, &str)]| read(pairs).unwrap_err().key;
         let login = [("cdc.database.url", "jdbc:oracle:thin:me/hush@a:1/b")];
         assert_eq!(fault(&login), "cdc.database.url");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_has_no_password_and_with_a_wallet_has_tls() {
+    fn url_must_have_no_password_and_must_use_tls_with_a_wallet() {
         let with = |url, wallet| {
             read(&[("cdc.database.url", url), ("cdc.database.wallet.location", wallet)])
         };

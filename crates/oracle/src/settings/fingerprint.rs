@@ -39,7 +39,7 @@ mod tests {
     use crate::settings::sample::config;
 
     #[test]
-    fn it_follows_the_captured_set_alone() {
+    fn fingerprint_depends_only_on_the_captured_set() {
         let base = fingerprint(&config(&[]));
         for (name, value) in [
             ("cdc.tables.include", "A.B"),
@@ -56,7 +56,7 @@ mod tests {
 
     /// A misspelled key would always read as empty, so the fingerprint would ignore it.
     #[test]
-    fn each_key_is_one_that_the_connector_takes() {
+    fn every_fingerprinted_key_is_defined() {
         let definition = crate::settings::definition();
         for name in COUNTED {
             assert!(definition.keys().iter().any(|key| key.name == name), "{name}");

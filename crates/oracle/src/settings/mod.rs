@@ -234,7 +234,7 @@ mod tests {
     use crate::settings::sample::config;
 
     #[test]
-    fn the_least_configuration_holds_together() {
+    fn minimal_configuration_is_valid_and_has_the_defaults() {
         let settings = Settings::new(&config(&[])).unwrap();
         assert_eq!(settings.lobs, LobSettings { mode: LobMode::Skip, max_bytes: 1 << 20 });
         assert_eq!(settings.heartbeat, Some(Duration::from_secs(10)));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn values_mean_what_they_say() {
+    fn configured_values_are_read_into_the_settings() {
         let config = config(&[
             ("cdc.lob.mode", "inline"),
             ("cdc.heartbeat.interval.ms", "0"),

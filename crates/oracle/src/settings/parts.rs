@@ -208,14 +208,14 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_is_none_is_named_by_its_key() {
+    fn invalid_pattern_is_reported_under_its_key() {
         for key in PATTERNS {
             assert_eq!(TableSettings::read(&config(&[(key, "A.(")])).unwrap_err().key, key);
         }
     }
 
     #[test]
-    fn errors_are_named_as_oracle_names_them() {
+    fn extra_error_codes_must_have_the_ora_format() {
         let read = |codes| {
             let config = config(&[("cdc.retry.extra.error.codes", codes)]);
             QuerySettings::read(&config).map(|settings| settings.transient_errors)
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_age_without_bound_is_none() {
+    fn negative_max_age_means_no_limit() {
         let read = |age_ms| age(&config(&[("cdc.transaction.max.age.ms", age_ms)]));
         assert_eq!(read("-1"), AgeLimit { max: None, action: AgeAction::Fail });
         assert_eq!(read("5000").max, Some(Duration::from_secs(5)));

@@ -115,7 +115,7 @@ mod tests {
     use crate::settings::sample::config;
 
     #[test]
-    fn values_that_do_not_hold_together_are_named_by_key() {
+    fn inconsistent_values_are_reported_by_key() {
         let cases: &[(&[(&str, &str)], &str)] = &[
             (&[("cdc.database.host", "")], "cdc.database.host"),
             (&[("cdc.mining.mode", "range"), ("cdc.database.pdbs", "A,B")], "cdc.database.pdbs"),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_together_is_let_pass() {
+    fn consistent_values_are_accepted() {
         for pairs in [
             &[("cdc.mining.mode", "range"), ("cdc.database.pdbs", "A")][..],
             &[("cdc.lob.max.bytes", "20000000")],

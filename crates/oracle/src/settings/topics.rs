@@ -58,7 +58,7 @@ mod tests {
     use crate::settings::sample::config;
 
     #[test]
-    fn each_has_its_name_or_one_below_the_prefix() {
+    fn topic_has_its_configured_name_or_the_default() {
         let dead_letters = "dead".into();
         let expected = OwnTopics { dead_letters, ..OwnTopics::of("shop") };
         assert_eq!(own_topics(&config(&[("cdc.dlq.topic", "dead")])), expected);

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_table_is_a_table() {
+    fn all_create_table_variants_are_recognized() {
         for sql in [
             "CREATE GLOBAL TEMPORARY TABLE o.t (a number)",
             "create or replace /* x */ private temporary table O.T(a number)",
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_renaming_of_the_table_is_one() {
+    fn only_renaming_the_table_itself_is_a_rename() {
         let kind = |sql: &str| head(sql).0;
         assert_eq!(kind("alter table o.t rename /* x */ to u"), DdlKind::RenameTable);
         assert_eq!(kind("alter table o.t rename column a to b"), DdlKind::AlterTable);
@@ -114,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_has_no_name() {
+    fn statement_about_no_table_has_no_name() {
         for sql in ["create index i on t(a)", "grant select on t to u", "alter session set x = 1"] {
             assert_eq!(head(sql), (DdlKind::Other, None, None), "{sql}");
         }
     }
 
     #[test]
-    fn a_table_needs_its_name() {
+    fn missing_table_name_is_an_error() {
         for (sql, at) in [("", 0), ("drop table", 10), ("alter table", 11), ("/* open", 7)] {
             assert_eq!(read_ddl(sql).unwrap_err().at, at, "{sql}");
         }

@@ -289,13 +289,13 @@ mod tests {
     }
 
     #[test]
-    fn the_id_comes_back_with_an_error_too() {
+    fn id_is_echoed_even_with_an_error() {
         assert_eq!(decoded("{\"id\":[7]}")["id"], json!([7]));
         assert_eq!(decoded("{\"sql\":\"commit\",\"op_code\":7}")["id"], Value::Null);
     }
 
     #[test]
-    fn a_text_of_another_operation_is_refused() {
+    fn sql_that_contradicts_the_op_code_is_rejected() {
         let delete = "delete from \\\"A\\\".\\\"B\\\" where ROWID = 'x'";
         let trim = "dbms_lob.trim(loc_c, 1);";
         for (sql, code) in [(delete, 1), (delete, 3), (trim, 10), (trim, 29), ("commit", 2)] {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_text_may_say_so() {
+    fn null_sql_is_accepted_only_for_operations_without_text() {
         for (code, op) in [(9, "lob_locator"), (71, "xml_end"), (93, "str32k_end")] {
             assert_eq!(decoded(&format!("{{\"sql\":null,\"op_code\":{code}}}"))["op"], op);
         }
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_an_object_are_hexadecimal() {
+    fn binary_lob_data_is_shown_as_hex() {
         let line = r#"{"sql":" buf_b := HEXTORAW('0aff'); \n dbms_lob.write(loc_b, 2, 5, buf_b);","op_code":10}"#;
         let lob = json!({ "column": null, "hex": "0aff", "amount": 2, "offset": 5 });
         assert_eq!(decoded(line)["lob"], lob);

@@ -55,14 +55,14 @@ mod tests {
     }
 
     #[test]
-    fn the_amount_tells_pairs_from_two_quotes() {
+    fn amount_distinguishes_an_escaped_quote_from_two_quotes() {
         assert_eq!(read("a''b", Some(3)).as_deref(), Some("a'b"));
         assert_eq!(read("a''b", Some(4)).as_deref(), Some("a''b"));
         assert_eq!(read("é''b", Some(4)).as_deref(), Some("é'b"), "bytes");
     }
 
     #[test]
-    fn without_help_quotes_are_pairs_if_they_can_be() {
+    fn without_a_matching_amount_paired_quotes_are_escapes() {
         assert_eq!(read("a''b", None).as_deref(), Some("a'b"));
         assert_eq!(read("a''b", Some(9)).as_deref(), Some("a'b"));
         assert_eq!(read("a'b''c", None).as_deref(), Some("a'b''c"));
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_that_stand_alone_need_the_amount_to_fit() {
+    fn unpaired_quotes_require_a_matching_amount() {
         assert_eq!(read("d'une", Some(5)).as_deref(), Some("d'une"));
         assert_eq!(read("d'une", Some(6)), None);
     }

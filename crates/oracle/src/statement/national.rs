@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_said_where_its_escape_begins() {
+    fn error_points_at_the_start_of_the_bad_escape() {
         assert_eq!(read("ab\\00"), Err(102));
         assert_eq!(read("\\00Eg"), Err(100));
         assert_eq!(read("\\+0E9"), Err(100));

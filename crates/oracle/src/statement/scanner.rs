@@ -362,13 +362,13 @@ mod tests {
     }
 
     #[test]
-    fn a_word_ends_where_no_name_goes_on() {
+    fn word_ends_at_the_first_non_name_character() {
         assert_eq!(Scanner::new(" é_1$#.x").peek_word(), "é_1$#");
         assert_eq!(Scanner::new("'x'").peek_word(), "");
     }
 
     #[test]
-    fn a_number_is_digits_alone_and_fits() {
+    fn number_must_be_digits_only_and_fit_in_u64() {
         assert_eq!(Scanner::new(" 18446744073709551615,").number(), Ok(u64::MAX));
         for wrong in ["", "+1", "-1", "1e3", "18446744073709551616"] {
             assert!(Scanner::new(wrong).number().is_err(), "{wrong}");

@@ -52,7 +52,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn the_first_place_is_found(
+        fn find_returns_the_first_match(
             bytes in prop::collection::vec(prop::sample::select(&[0, 1, 38, 39, 40, 127, 128, 167, 255][..]), 0..60),
             from in 0..70_usize,
             mark in prop::sample::select(&[0, 39, 128, 255][..]),

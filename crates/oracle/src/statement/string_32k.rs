@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_says_its_amount_or_leaves_it_to_be_counted() {
+    fn piece_amount_is_a_number_or_a_length_call() {
         let by_number =
             "\n buf_c := 'salt; ''and'' pepper'; \n DBMS_LOB.WriteAppend(TempLob, 18, buf_c);\n";
         assert_eq!(read(by_number), Some(("salt; 'and' pepper".to_owned(), Some(18))));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_is_named_as_the_column_is() {
+    fn bind_variable_may_be_named_after_the_column() {
         let begin = |bound: &str| {
             let sql = format!(
                 "DECLARE\n TempLob CLOB;\nBEGIN\n DBMS_LOB.CreateTemporary(TempLob, FALSE);\n \

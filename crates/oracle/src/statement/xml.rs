@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_in_a_piece_may_stand_alone() {
+    fn quotes_in_a_piece_may_be_undoubled() {
         let doubled = "XML_REDO := '<a b=''1''/>'\n amount: 10";
         assert_eq!(read_xml_write(doubled), Ok(text("<a b='1'/>", Some(10))));
         let alone = "XML_REDO := '<a b='1'/>'\n amount: 10";
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_piece_is_refused() {
+    fn malformed_xml_rows_are_rejected() {
         for wrong in
             ["XML_REDO := ", "XML_REDO := 1", "XML_REDO := 'x' 9", "XML_REDO := 'x' amount 1"]
         {

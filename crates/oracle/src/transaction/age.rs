@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn those_above_the_limit_are_discarded_oldest_first() {
+    fn transactions_above_the_limit_are_discarded_oldest_first() {
         let begun = Instant::now();
         let held = three(begun);
         let limit = AgeLimit { max: Some(60 * SECOND), action: AgeAction::Discard };
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_task_stops_at_the_oldest() {
+    fn fail_action_reports_the_oldest_transaction() {
         let begun = Instant::now();
         let held = three(begun);
         let limit = AgeLimit { max: Some(60 * SECOND), action: AgeAction::Fail };

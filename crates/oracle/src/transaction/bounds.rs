@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn work_without_an_address_leaves_the_scn_alone() {
+    fn work_without_an_address_makes_the_bound_scn_only() {
         let mut bounds = OpenBounds::default();
         bounds.insert(key(1), &point(1, 30, Some(300)));
         bounds.insert(key(2), &point(1, 50, None));

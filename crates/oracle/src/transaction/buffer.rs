@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_says_what_it_knows() {
+    fn committed_transaction_has_its_key_positions_time_and_user() {
         let mut held = buffer(u64::MAX, 0);
         held.buffer.start(key(1), start("SCOTT"));
         assert!(held.buffer.is_empty(), "a START row opens nothing");
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_row_is_that_of_the_last_transaction_of_its_slot() {
+    fn start_row_replaces_the_previous_one_in_its_slot() {
         let mut held = buffer(u64::MAX, 0);
         let later: TransactionKey = "3:5.1.700".parse().unwrap();
         held.buffer.start(key(1), start("SCOTT"));
@@ -410,7 +410,7 @@ mod tests {
 
     // dbz-2683: an all-zero START row opens nothing either.
     #[test]
-    fn what_names_no_transaction_opens_nothing() {
+    fn invalid_transaction_id_opens_no_transaction() {
         let mut held = buffer(u64::MAX, 0);
         for (zero, is_partial) in [("3:0.0.0", false), ("3:5.0.4294967295", true)] {
             let zero: TransactionKey = zero.parse().unwrap();
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_holds_a_restart_at_its_first_row_that_is_not_in_the_journal() {
+    fn transaction_holds_the_position_at_its_first_unjournaled_row() {
         let mut held = buffer(u64::MAX, 0);
         let bounds = |held: &Held| held.buffer.open_bounds().collect::<Vec<_>>();
         insert(&mut held, 1, 3);
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn undo_that_another_thread_writes_holds_a_restart_there_too() {
+    fn undo_from_another_thread_holds_back_that_thread_too() {
         let mut held = buffer(u64::MAX, 0);
         insert(&mut held, 1, 3);
         let at = |at| RedoPoint { thread: RedoThread(2), ..point(at) };
@@ -510,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_move_first_and_small_ones_stay() {
+    fn largest_transactions_spill_first() {
         let mut held = buffer(6_000, u64::MAX);
         for at in 0..3 {
             insert(&mut held, 1, at);
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_told_at_the_start() {
+    fn unusable_spill_directory_fails_at_startup() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("file");
         fs::write(&file, "").unwrap();
@@ -597,7 +597,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn a_damaged_file_is_told(at in any::<prop::sample::Index>(), flip in 1..=255u8) {
+        fn corrupt_spill_file_is_detected(at in any::<prop::sample::Index>(), flip in 1..=255u8) {
             let (mut held, file) = spilled();
             let mut bytes = fs::read(&file).unwrap();
             let at = at.index(bytes.len());
@@ -607,7 +607,7 @@ mod tests {
         }
 
         #[test]
-        fn a_file_that_was_cut_is_told(at in any::<prop::sample::Index>()) {
+        fn truncated_spill_file_is_detected(at in any::<prop::sample::Index>()) {
             let (mut held, file) = spilled();
             let bytes = fs::read(&file).unwrap();
             fs::write(&file, &bytes[..at.index(bytes.len())]).unwrap();
@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_gone_is_told_also_when_an_undo_needs_it() {
+    fn missing_spill_data_is_detected_at_commit_and_undo() {
         let (mut held, file) = spilled();
         fs::remove_file(file).unwrap();
         assert!(is_damage(held.buffer.commit(key(1), point(13), 0)));
@@ -627,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn after_an_error_there_is_nothing_more() {
+    fn iteration_ends_after_an_error() {
         let (mut held, file) = spilled();
         let length = fs::metadata(&file).unwrap().len() as usize;
         fs::write(&file, vec![0; length]).unwrap();

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fates_are_kept_by_number() {
+    fn undo_states_are_tracked_by_change_index() {
         let mut fates = Fates::default();
         assert_eq!((fates.get(1_000_000), fates.memory()), (Fate::Stands, 0));
         for number in [0, 31, 32, 70] {

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_held_is_given_back() {
+    fn dropping_a_holder_releases_its_bytes() {
         let meter = Meter::default();
         let (mut one, mut other) = (meter.holder(), meter.holder());
         one.set(10);

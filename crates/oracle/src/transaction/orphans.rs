@@ -220,7 +220,7 @@ mod tests {
     const BOTH: [&str; 2] = ["3:5.1.614 Some(41)", "3:5.2.614 None"];
 
     #[test]
-    fn it_takes_two_absences_and_redo_past_the_first() {
+    fn suspect_needs_two_absences_and_redo_past_the_first() {
         let mut check = Check::new(OrphanAction::Release);
         assert!(check.check(6, &[], 5_000, 4_000).is_empty(), "absent once");
         assert!(check.check(11, &[], 6_000, 5_000).is_empty(), "its end may be at 5,000");
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_seen_again_begins_anew() {
+    fn reappearing_transaction_resets_its_absence() {
         let mut check = Check::new(OrphanAction::Release);
         check.check(6, &[2], 5_000, 4_000);
         assert!(check.check(11, &[1, 2], 6_000, 5_900).is_empty());
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn young_transactions_are_not_looked_at() {
+    fn young_transactions_are_not_checked() {
         let mut check = Check::new(OrphanAction::Release);
         assert!(check.check(5, &[], 5_000, 4_900).is_empty());
         assert!(check.check(6, &[], 6_000, 5_900).is_empty(), "the first check did not count");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_ended_is_forgotten() {
+    fn ended_transaction_is_forgotten() {
         let mut check = Check::new(OrphanAction::Release);
         check.check(6, &[], 5_000, 4_000);
         check.held.buffer.rollback(key(1));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_database_is_asked_when_something_is_old_and_an_interval_has_passed() {
+    fn check_is_due_after_an_interval_if_a_transaction_is_old() {
         let mut check = Check::new(OrphanAction::Release);
         let is_due = |check: &Check, minute| {
             let now = check.begun + minute * MINUTE;
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orphan_is_released_or_stops_the_task_by_name() {
+    fn orphan_is_released_or_named_in_a_fatal_error() {
         for action in [OrphanAction::Release, OrphanAction::Fail] {
             let check = Check::new(action);
             let suspect = suspect(check.held.buffer.get(key(1)).unwrap());

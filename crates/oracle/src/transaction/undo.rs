@@ -103,20 +103,20 @@ mod tests {
     use crate::{RedoThread, Scn};
 
     #[test]
-    fn a_row_takes_back_the_inverse_verb() {
+    fn undo_reverses_a_change_with_the_inverse_verb() {
         assert_eq!(verdict(Verb::Delete, Verb::Insert), Verdict::Takes);
         assert_eq!(verdict(Verb::Insert, Verb::Delete), Verdict::Takes);
         assert_eq!(verdict(Verb::Update, Verb::Update), Verdict::Takes);
     }
 
     #[test]
-    fn an_update_that_is_left_over_takes_no_row() {
+    fn leftover_update_undo_removes_no_insert_or_delete() {
         assert_eq!(verdict(Verb::Update, Verb::Insert), Verdict::Surplus);
         assert_eq!(verdict(Verb::Update, Verb::Delete), Verdict::Surplus);
     }
 
     #[test]
-    fn what_was_done_to_a_row_goes_with_its_insert() {
+    fn undo_of_an_insert_or_delete_voids_later_changes_of_the_row() {
         assert_eq!(verdict(Verb::Delete, Verb::Update), Verdict::Voids);
         assert_eq!(verdict(Verb::Delete, Verb::Delete), Verdict::Voids);
         assert_eq!(verdict(Verb::Insert, Verb::Update), Verdict::Voids);

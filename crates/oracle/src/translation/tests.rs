@@ -51,7 +51,7 @@ fn keys(new: &Translation, fate: Fate) -> Vec<&str> {
 }
 
 #[test]
-fn each_property_is_told_of_once_and_the_result_holds_together() {
+fn each_property_is_reported_once_and_the_result_is_valid() {
     for old in [debezium(), confluent()] {
         let new = translated(old.clone(), json!({}));
         for key in old.as_object().unwrap().keys() {
@@ -64,7 +64,7 @@ fn each_property_is_told_of_once_and_the_result_holds_together() {
 }
 
 #[test]
-fn each_key_that_a_rule_sets_is_one_of_ours_with_a_value_that_fits() {
+fn rules_set_only_defined_keys_with_valid_values() {
     let definition = definition();
     let key = |name: &str| definition.keys().iter().find(|key| key.name == name).expect(name);
     for (_, rule) in [debezium::DEBEZIUM.rules, confluent::CONFLUENT.rules].into_iter().flatten() {
@@ -79,7 +79,7 @@ fn each_key_that_a_rule_sets_is_one_of_ours_with_a_value_that_fits() {
 }
 
 #[test]
-fn debeziums_patterns_capture_what_they_did() {
+fn debezium_patterns_capture_the_same_tables() {
     let lists = json!({
         "table.include.list": r"^HR.*$|^A\.B$,SALES\.[^X]{1,3}", "table.exclude.list": r"HR\.TMP",
         "schema.exclude.list": "^HR2$",
@@ -108,7 +108,7 @@ fn confluents_patterns_lose_the_sid_and_its_topics_keep_their_names() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_left_to_a_person() {
+fn untranslatable_properties_are_reported_as_manual() {
     for (key, value) in [
         ("column.mask.with.4.chars", "HR.EMP.PIN"),
         ("database.connection.adapter", "xstream"),
@@ -126,7 +126,7 @@ fn what_cannot_be_kept_is_left_to_a_person() {
 }
 
 #[test]
-fn other_forms_of_records_must_be_accepted() {
+fn record_format_change_must_be_accepted() {
     let new = translate(&serde_json::from_value(confluent()).unwrap(), &Terms::default()).unwrap();
     assert_eq!(keys(&new, Fate::Manual), ["connector.class"]);
     assert!(!translated(debezium(), json!({})).config.contains_key(DEBEZIUM_DEFAULTS));
@@ -171,7 +171,7 @@ fn start(old: Value, offsets: Value) -> Result<String, String> {
 }
 
 #[test]
-fn debezium_is_taken_over_before_all_that_it_has_not_delivered() {
+fn debezium_takeover_starts_before_all_undelivered_changes() {
     let at = |offset| {
         let other = json!({ "partition": { "server": "other" }, "offset": { "scn": "1" } });
         let own = json!({ "partition": { "server": "shop" }, "offset": offset });

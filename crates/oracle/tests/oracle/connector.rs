@@ -144,7 +144,7 @@ fn changes(records: &[SourceRecord]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_position_is_stored_before_any_redo_is_read() {
+async fn first_position_is_stored_before_any_redo_is_read() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     // The bench keeps no table descriptions, so each restart would count as a takeover.
     let bench =
@@ -195,7 +195,7 @@ async fn mining_pauses_at_the_end_of_the_redo_although_the_scn_always_advances()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_is_away_is_tried_again_and_redo_that_is_missing_is_not() {
+async fn unreachable_database_is_retried_but_missing_redo_is_fatal() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     let sessions = Simulated::of(&simulation);
     let bench = Bench::new(sessions.clone());
@@ -242,7 +242,7 @@ fn event(record: &SourceRecord) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_ends_while_its_database_is_lost() {
+async fn task_stops_promptly_while_the_database_is_unreachable() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     let sessions = Simulated::of(&simulation);
     let bench = Bench::with(sessions.clone(), &[("cdc.shutdown.timeout.ms", "600000")]);
@@ -281,7 +281,7 @@ async fn a_reconnect_during_a_transaction_is_reported_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_is_moved_only_to_redo_that_is_there() {
+async fn offset_can_only_be_moved_to_available_redo() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 600);
     let bench = Bench::new(Simulated::of(&simulation));
     let mut task = bench.start(None).await.unwrap();
@@ -304,7 +304,7 @@ async fn an_offset_is_moved_only_to_redo_that_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_transaction_comes_back_from_the_journal() {
+async fn long_transaction_is_restored_from_the_journal() {
     let simulation = Simulation::at(SimulationSettings::seeded(5), 200);
     let long = [("cdc.txjournal.threshold.events", "1")];
     let bench = Bench::with(Simulated::of(&simulation), &long);
@@ -335,7 +335,7 @@ async fn a_long_transaction_comes_back_from_the_journal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commits_share_a_transaction_of_the_log_which_ends_with_one_of_them() {
+async fn commits_are_batched_and_batches_end_at_commit_boundaries() {
     let boundaries = async |most: &str| {
         let simulation = Simulation::at(SimulationSettings::seeded(5), 100);
         let start = simulation.scn().to_string();
@@ -354,7 +354,7 @@ async fn commits_share_a_transaction_of_the_log_which_ends_with_one_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_captured_any_more_comes_neither_from_the_redo_nor_from_the_journal() {
+async fn removed_pdb_is_delivered_from_neither_redo_nor_journal() {
     let simulation =
         Simulation::new(SimulationSettings { pdbs: 2, ..SimulationSettings::seeded(5) });
     let bench = |pdbs| {

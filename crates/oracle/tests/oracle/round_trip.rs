@@ -175,7 +175,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(2_000))]
 
     #[test]
-    fn what_is_written_is_read(statement in statement(), alias: bool, delimiter: bool) {
+    fn statements_round_trip(statement in statement(), alias: bool, delimiter: bool) {
         let sql = format!("{}{}", sql(&statement, alias), if delimiter { ";" } else { "" });
         for quoting in [Quoting::Strict, Quoting::Relaxed] {
             let read = read_row(&sql, quoting);
@@ -186,7 +186,7 @@ proptest! {
     /// Only INSERT is tested, because a prefix of an UPDATE or DELETE can be a valid statement for
     /// another row.
     #[test]
-    fn a_statement_without_its_end_is_refused(
+    fn truncated_insert_is_rejected(
         owner in name(),
         columns in columns(1),
         cut: prop::sample::Index,
@@ -200,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn pieces_that_are_joined_are_one(pieces in prop::collection::vec(text(), 1..5)) {
+    fn concatenated_literals_parse_as_one(pieces in prop::collection::vec(text(), 1..5)) {
         let join = |piece: fn(&str) -> String| {
             let pieces: Vec<_> = pieces.iter().map(|text| piece(text)).collect();
             format!("insert into \"O\".\"T\"(\"C\") values ({})", pieces.join(" || "))
@@ -215,7 +215,7 @@ proptest! {
     /// Unescaped quotes are accepted unless the value imitates the text that LogMiner writes after
     /// a literal.
     #[test]
-    fn relaxed_reading_takes_values_as_they_stand(
+    fn relaxed_quoting_accepts_unescaped_quotes(
         values in prop::collection::vec("[a-z.;= ][a-z.;=, ()]{0,3}('[a-z.;= ]{1,3}){1,3}", 1..4),
     ) {
         let names: Vec<_> = (0..values.len()).map(|number| format!("\"C{number}\"")).collect();

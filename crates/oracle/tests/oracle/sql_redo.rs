@@ -22,7 +22,7 @@ fn answer(case: &Value, read: &str) -> String {
 }
 
 #[test]
-fn every_text_is_read_as_the_case_says() {
+fn every_valid_case_parses_as_expected() {
     let mut number = 0;
     for (line, case) in cases().filter(|(_, case)| case.get("expected").is_some()) {
         number += 1;
@@ -34,7 +34,7 @@ fn every_text_is_read_as_the_case_says() {
 }
 
 #[test]
-fn every_fault_has_the_code_that_the_case_says() {
+fn every_invalid_case_has_the_expected_error_code() {
     let mut number = 0;
     for (line, case) in cases().filter(|(_, case)| case.get("expected_error").is_some()) {
         number += 1;
@@ -48,7 +48,7 @@ fn every_fault_has_the_code_that_the_case_says() {
 }
 
 #[test]
-fn the_relaxed_reading_takes_quotes_that_stand_alone() {
+fn relaxed_quoting_accepts_the_cases_with_unescaped_quotes() {
     let mut number = 0;
     for (line, case) in cases().filter(|(_, case)| case.get("relaxed_expected").is_some()) {
         number += 1;
@@ -62,7 +62,7 @@ fn the_relaxed_reading_takes_quotes_that_stand_alone() {
 }
 
 #[test]
-fn the_relaxed_reading_forgives_nothing_else() {
+fn relaxed_quoting_accepts_no_other_errors() {
     // In these cases only the quoting is wrong, so relaxed parsing finds a longer literal.
     let taken = ["R178", "R179", "R194", "R196"];
     for (line, case) in cases().filter(|(_, case)| case.get("expected_error").is_some()) {
@@ -74,7 +74,7 @@ fn the_relaxed_reading_forgives_nothing_else() {
 }
 
 #[test]
-fn no_fault_quotes_the_text() {
+fn error_messages_never_quote_the_statement() {
     for (line, case) in cases() {
         let sql = case["sql"].as_str().unwrap();
         for end in (0..sql.len()).filter(|end| sql.is_char_boundary(*end)) {

@@ -550,19 +550,19 @@ proptest! {
     #![proptest_config(highwater_testkit::config(20_000))]
 
     #[test]
-    fn values_are_read_alike(values in tokens(1..6)) {
+    fn parsers_agree_on_values(values in tokens(1..6)) {
         let sql = format!("insert into \"A\".\"T\"(\"C\") values ({values})");
         prop_assert_eq!(fast(&sql), slow(&sql), "{}", sql);
     }
 
     #[test]
-    fn conditions_are_read_alike(terms in tokens(1..8), alias in prop::sample::select(&["", " a", " set"][..])) {
+    fn parsers_agree_on_conditions(terms in tokens(1..8), alias in prop::sample::select(&["", " a", " set"][..])) {
         let sql = format!("delete from \"A\".\"T\"{alias} where {terms}");
         prop_assert_eq!(fast(&sql), slow(&sql), "{}", sql);
     }
 
     #[test]
-    fn mutated_statements_are_read_alike(
+    fn parsers_agree_on_mutated_statements(
         whole in prop::sample::select(&WHOLE[..]),
         changes in prop::collection::vec(
             (any::<prop::sample::Index>(), any::<prop::sample::Index>(), tokens(0..2)),
@@ -582,7 +582,7 @@ proptest! {
 
 /// Without this test, the parsers could agree by rejecting everything.
 #[test]
-fn whole_statements_are_read_by_both() {
+fn both_parsers_accept_valid_statements() {
     for sql in WHOLE {
         assert!(slow(sql).is_some(), "{sql}");
         assert_eq!(fast(sql), slow(sql), "{sql}");
@@ -591,7 +591,7 @@ fn whole_statements_are_read_by_both() {
 
 /// Compares every prefix and every single-character deletion of every case.
 #[test]
-fn beginnings_and_losses_of_every_case_are_read_alike() {
+fn parsers_agree_on_prefixes_and_deletions_of_every_case() {
     for line in include_str!("cases/sql_redo.jsonl").lines() {
         let case: serde_json::Value = serde_json::from_str(line).unwrap();
         let sql = case["sql"].as_str().unwrap();
@@ -606,7 +606,7 @@ fn beginnings_and_losses_of_every_case_are_read_alike() {
 
 /// The statement can then be sliced at the error's position for display.
 #[test]
-fn a_place_is_before_a_letter() {
+fn error_position_is_a_character_boundary() {
     for sql in WHOLE {
         for (at, _) in sql.char_indices() {
             let text = format!("{}é{}", &sql[..at], &sql[at..]);

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_the_slot_can_go_to_is_accepted_and_completed() {
+    fn reachable_position_is_accepted_and_completed() {
         let offset = edit(r#"{"lsn":"0/580","x":2}"#, false).unwrap();
         assert_eq!(offset.text("lsn"), Some("0/580"));
         assert_eq!((offset.text("system_id"), offset.number("timeline")), (Some("7"), Some(1)));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_may_be_stored_again() {
+    fn unchanged_offset_is_accepted() {
         assert_eq!(edit(CURRENT, false).unwrap().number("event_index"), Some(2));
     }
 
@@ -221,17 +221,17 @@ mod tests {
     }
 
     #[test]
-    fn below_the_confirmed_position_is_refused() {
+    fn lsn_before_the_confirmed_position_is_rejected() {
         assert!(edit(r#"{"lsn":"0/4FF"}"#, true).unwrap_err().contains("0/500"));
     }
 
     #[test]
-    fn beyond_the_log_is_refused() {
+    fn lsn_after_the_end_of_wal_is_rejected() {
         assert!(edit(r#"{"lsn":"0/1001"}"#, true).unwrap_err().contains("0/1000"));
     }
 
     #[test]
-    fn forward_needs_to_be_said_in_so_many_words() {
+    fn moving_forward_requires_allow_skip() {
         assert!(edit(r#"{"lsn":"0/800"}"#, false).unwrap_err().contains("never be delivered"));
         assert!(edit(r#"{"lsn":"0/800"}"#, true).is_ok());
     }
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_nobody_reads_is_refused() {
+    fn unknown_field_is_rejected() {
         assert!(edit(r#"{"lsn":"0/600","lns":"0/580"}"#, true).unwrap_err().starts_with("lns"));
         let debeziums = r#"{"lsn":1536,"lsn_proc":1536,"txId":7,"ts_usec":1}"#;
         assert!(edit_from(debeziums, debeziums, true).is_ok());

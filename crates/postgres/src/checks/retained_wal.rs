@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_has_the_amount_and_the_bound() {
+    fn report_names_the_retained_size_and_the_limit() {
         let hold = holding(1_250_000_000, None).hold(PLACE, GB, Some(300));
         let says = "slot shop at db:5432 retains 1.2 GB of WAL from 0/16B3748, and the server sets no limit, \
              so its disk may fill; above the warning threshold for 5 min";
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_bound_presses_and_so_does_a_slot_that_is_given_up() {
+    fn slot_is_at_risk_above_half_its_limit_or_when_invalidated() {
         assert!(holding(6, Some(10)).presses(GB));
         assert!(!holding(5, Some(10)).presses(GB));
         for status in ["unreserved", "lost"] {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_said_as_a_person_says_them() {
+    fn sizes_durations_and_counts_are_formatted() {
         assert_eq!([999, 1_000, 2_560_000].map(bytes), ["999 bytes", "1.0 kB", "2.5 MB"]);
         assert_eq!([40, 300, 7_300].map(duration), ["40 s", "5 min", "2 h"]);
         assert_eq!([7, 120, 1_000, 12_345_678].map(grouped), ["7", "120", "1,000", "12,345,678"]);

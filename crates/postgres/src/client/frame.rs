@@ -114,7 +114,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn frames_come_whole_however_they_arrive(
+        fn frames_are_reassembled_from_reads_of_any_size(
             frames in prop::collection::vec((any::<u8>(), prop::collection::vec(any::<u8>(), 0..40)), 0..8),
             step in 1_usize..50,
         ) {
@@ -132,7 +132,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut buffer = FrameBuffer::new(64);
             buffer.space(bytes.len()).extend_from_slice(&bytes);
             while let Ok(Some(_)) = buffer.next() {}
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_above_the_bound_is_cut_and_the_next_is_found() {
+    fn oversized_frame_is_truncated_and_the_next_is_read() {
         let frames = wire(&[(b'd', vec![7; 100_000]), (b'k', vec![1])]);
         let read = read(&frames, 1000, 50_000);
         let Frame::Cut { tag: b'd', size: 100_000, prefix } = &read[0] else { panic!("{read:?}") };
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_cannot_be_is_refused() {
+    fn invalid_frame_length_is_rejected() {
         let mut buffer = FrameBuffer::new(64);
         buffer.space(5).extend_from_slice(&[b'R', 0, 0, 0, 3]);
         assert_eq!(buffer.next(), Err(FrameError(3)));

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_is_gone_or_going_is_found() {
+    fn missing_lost_or_unreserved_slot_is_reported() {
         assert_eq!(codes(of_slot("s", true, None)), [code::SLOT_MISSING]);
         assert_eq!(codes(of_slot("s", false, None)), [""; 0]);
         assert_eq!(codes(of_slot("s", true, Some(&slot("lost")))), [code::SLOT_LOST]);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_short_before_it_is_gone() {
+    fn exhausted_wal_senders_and_unlimited_retention_are_reported() {
         let room = Room { senders: 10, senders_used: 3 };
         assert_eq!(codes(of_room(&room, None)), [""; 0]);
         let full = Room { senders_used: 10, ..room };

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_own_slot_that_nobody_reads_is_dropped() {
+    fn only_the_connectors_own_inactive_slot_is_dropped() {
         check("s", &slot(), Some(&stored()), &server()).unwrap();
         assert!(refused(&slot(), None).contains("may belong to another client"));
         let other = StoredOffset { slot: Some("t".to_owned()), ..stored() };

@@ -89,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_snapshot_gives_none() {
+    fn unfinished_snapshot_has_no_position() {
         let reading = offset(r#"{"lsn":9,"snapshot":"INITIAL","snapshot_completed":false}"#);
         assert!(position(&reading).unwrap_err().contains("not finished"));
     }
 
     #[test]
-    fn ours_are_told_apart() {
+    fn highwater_offsets_are_not_taken_for_debezium_offsets() {
         assert!(!is_debeziums(&offset(r#"{"v":1,"lsn":"0/10"}"#)));
         assert!(!is_debeziums(&offset(r#"{"v":1,"lsn":17}"#)));
     }

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_is_safe_in_part() {
+    fn partly_delivered_transaction_is_explained() {
         let said = explain(json!({
             "v": 1, "state": "streaming", "slot": "hw", "system_id": "7301", "database": "shop",
             "lsn": "0/1A2B3C8", "commit_lsn": "0/1A2B400", "event_index": 3,
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_that_is_about_to_be_made() {
+    fn intent_is_explained() {
         let said = explain(json!({"v": 1, "state": "intent"}));
         assert_eq!(
             said,

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_read_back_with_fields_it_does_not_know() {
+    fn offset_round_trips_with_unknown_fields() {
         let given = offset(
             r#"{"v":1,"state":"snapshot","slot":"s","system_id":"7","timeline":2,"database":"d",
             "lsn":"0/10","commit_lsn":"0/20","event_index":3,"mine":true,
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_fields_are_named() {
+    fn error_names_the_invalid_field() {
         for (json, field) in [
             (r#"{"state":"streaming"}"#, "lsn"),
             (r#"{"lsn":true}"#, "lsn"),

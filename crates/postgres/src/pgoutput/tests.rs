@@ -50,7 +50,7 @@ impl Wire {
 const TIME: PgTime = PgTime(5);
 
 #[test]
-fn transactions_of_version_1() {
+fn version_1_transaction_messages_decode() {
     assert_eq!(
         Wire::new(b'B').u64(1).u64(5).u32(7).read(),
         Ok(Message::Begin { commit_lsn: Lsn(1), commit_time: TIME, xid: 7 })
@@ -71,7 +71,7 @@ fn transactions_of_version_1() {
 }
 
 #[test]
-fn relations_and_types() {
+fn relation_and_type_messages_decode() {
     let columns = vec![RelationColumn {
         key: true,
         name: "ключ".to_owned(),
@@ -123,7 +123,7 @@ fn rows_have_four_kinds_of_values() {
 }
 
 #[test]
-fn parts_of_transactions_in_progress_carry_the_subtransaction() {
+fn streamed_rows_carry_the_subtransaction_id() {
     let mut decoder = Decoder::default();
     let mut read = |wire: Wire| decoder.decode(Bytes::from(wire.0)).unwrap();
     let start = Message::StreamStart { xid: 5, first: true };
@@ -146,7 +146,7 @@ fn parts_of_transactions_in_progress_carry_the_subtransaction() {
 }
 
 #[test]
-fn prepared_transactions_of_version_3() {
+fn version_3_prepared_transaction_messages_decode() {
     let gid = "g".to_owned();
     let plain = |tag, flags: bool| {
         let wire = Wire::new(tag);
@@ -172,7 +172,7 @@ fn prepared_transactions_of_version_3() {
 }
 
 #[test]
-fn what_is_not_defined_is_refused() {
+fn malformed_messages_are_rejected() {
     assert_eq!(Wire::new(b'z').read(), Err(DecodeError::Unknown('z')));
     assert_eq!(Wire::new(b'E').u8(0).read(), Err(DecodeError::Trailing(1)));
     assert_eq!(Wire::new(b'B').u64(1).read(), Err(DecodeError::Short("time")));
@@ -185,7 +185,7 @@ fn what_is_not_defined_is_refused() {
 }
 
 #[test]
-fn a_count_that_lies_takes_no_memory() {
+fn excessive_count_does_not_allocate() {
     let columns = Wire::new(b'I').u32(9).u8(b'N').u16(u16::MAX).read();
     assert_eq!(columns, Err(DecodeError::Short("value kind")));
     let relations = Wire::new(b'T').u32(u32::MAX).u8(0).u32(1).read();
@@ -195,7 +195,7 @@ fn a_count_that_lies_takes_no_memory() {
 }
 
 #[test]
-fn a_cut_row_still_says_whose_it_is() {
+fn truncated_row_yields_its_table_and_first_values() {
     let wire = Wire::new(b'I').u32(9).u8(b'N').u16(3).u8(b't').u32(1).bytes(b"7");
     let wire = wire.u8(b't').u32(1_000_000).bytes(b"xxx");
     let cells = Tuple(vec![Cell::Text(Bytes::from_static(b"7"))]);
@@ -207,7 +207,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn any_bytes_are_survived(
+    fn arbitrary_bytes_do_not_panic(
         messages in prop::collection::vec(
             (
                 prop::sample::select(b"BCORYIUDTMSEcAbPKrpz".to_vec()),

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_debeziums() {
+    fn column_defaults_match_debezium() {
         let numeric = ((6 << 16) | 2) + 4;
         for (oid, modifier, default, expected) in [
             (23, -1, "nextval('s'::regclass)", Some("0")),

@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_debeziums() {
+    fn default_settings_match_debezium() {
         let settings = Settings::new(&config(&[])).unwrap();
         assert_eq!(
             (settings.slot.as_str(), settings.publication.as_str()),
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_do_not_fit_each_other_are_refused() {
+    fn invalid_or_conflicting_values_are_rejected() {
         for pairs in [
             [("table.include.list", "a.b"), ("table.exclude.list", "a.c")],
             [("topic.prefix", "a b"), ("snapshot.mode", "never")],
@@ -411,7 +411,7 @@ mod tests {
     ];
 
     #[test]
-    fn debeziums_forms_are_stated_whole_or_not_at_all() {
+    fn debezium_value_modes_must_all_be_set_together() {
         let table = [("topic.routing", "table")];
         let stated: Vec<_> = FORMS.into_iter().chain(table).collect();
         let forms = Settings::new(&config(&stated)).unwrap().modes.unwrap();
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fingerprint_follows_the_captured_set_alone() {
+    fn fingerprint_depends_only_on_what_is_captured() {
         let base = fingerprint(&config(&[]));
         assert_eq!(base, fingerprint(&config(&[("snapshot.fetch.size", "7")])));
         assert_ne!(base, fingerprint(&config(&[("table.include.list", "public.a")])));

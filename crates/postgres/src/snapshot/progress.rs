@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_says_how_far_and_how_long() {
+    fn report_has_the_percentage_and_the_remaining_time() {
         assert_eq!(
             progress().says(),
             "snapshot of public.orders: 120,000 of about 400,000 rows (30 %), table 2 of 5, about \
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_not_guessed() {
+    fn unknown_totals_and_times_are_omitted() {
         let unknown = Progress { estimate: 0, ..progress() };
         assert_eq!(
             unknown.says(),

@@ -100,7 +100,7 @@ fn the_offset_stays_small_with_ten_thousand_tables() {
 }
 
 #[test]
-fn a_reset_voids_the_state_and_a_lost_record_stops_the_start() {
+fn reset_discards_the_state_and_a_lost_record_stops_the_start() {
     let (_, topic, offset) = started(3);
     assert!(load(&topic, &StoredOffset::default()).unwrap().tables.is_empty());
     assert_eq!(load(&topic[1..], &offset).unwrap_err().code, code::STATE);
@@ -130,7 +130,7 @@ fn the_fixture_of_form_2_loads() {
 }
 
 #[test]
-fn a_row_that_was_streamed_after_the_probe_keeps_a_table_from_counting_as_empty() {
+fn table_with_a_row_streamed_after_the_probe_is_not_empty() {
     let (mut tracker, ..) = started(1);
     let (table, name) = (Table::sample(0, "t0"), TableName::new("public", "t0"));
     let mut inventory =

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::rig::Rig;
 
 #[tokio::test]
-async fn p1_toast() {
+async fn unchanged_toast_value_is_a_placeholder_unless_identity_is_full() {
     let mut rig = Rig::new(
         "create table t1(id int primary key, n int, big text);
          alter table t1 alter big set storage external",
@@ -37,7 +37,7 @@ async fn p1_toast() {
 }
 
 #[tokio::test]
-async fn p2_key_change() {
+async fn key_change_is_an_update_with_the_old_key() {
     let mut rig = Rig::new("create table t2(id int primary key, v text)").await;
     let lines = rig
         .stream(
@@ -59,7 +59,7 @@ async fn p2_key_change() {
 }
 
 #[tokio::test]
-async fn p4_a_delete_holds_the_key_and_nothing_else() {
+async fn delete_carries_only_the_key() {
     let mut rig =
         Rig::new("create table t4(id int primary key, a int not null, b text not null)").await;
     let lines = rig.stream("insert into t4 values(1,10,'q');; delete from t4").await;
@@ -68,7 +68,7 @@ async fn p4_a_delete_holds_the_key_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn p9_truncate_and_cascades() {
+async fn cascading_deletes_and_truncates_are_delivered() {
     let mut rig = Rig::new(
         "create table p(id int primary key);
          create table c(id serial primary key, p int references p on delete cascade)",
@@ -92,7 +92,7 @@ async fn p9_truncate_and_cascades() {
 }
 
 #[tokio::test]
-async fn p10_logical_messages_are_covered_and_move_no_index() {
+async fn ignored_logical_messages_advance_the_slot_and_take_no_index() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     let before = rig.confirmed().await;
@@ -110,7 +110,7 @@ async fn p10_logical_messages_are_covered_and_move_no_index() {
 }
 
 #[tokio::test]
-async fn p13_interleaved_transactions_come_whole_and_in_commit_order() {
+async fn interleaved_transactions_arrive_whole_in_commit_order() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
     let mut other = PostgresServer::shared().client(&rig.database).await;
@@ -137,7 +137,7 @@ const P15_WORK: &str = "insert into t15 values(1,'a',1);; update t15 set v=2 whe
     update t15 set k='b' where id=1;; truncate t15a";
 
 #[tokio::test]
-async fn p15_partitions_under_their_own_names() {
+async fn partitions_are_delivered_under_their_own_names() {
     let mut rig = Rig::new(P15).await;
     rig.set("table.include.list", "public.t15,public.hw_mark");
     rig.stream(P15_WORK).await;
@@ -147,7 +147,7 @@ async fn p15_partitions_under_their_own_names() {
 }
 
 #[tokio::test]
-async fn p15_partitions_under_the_name_of_their_root() {
+async fn partitions_are_delivered_under_the_root_name() {
     let mut rig = Rig::new(P15).await;
     rig.set("table.include.list", "public.t15,public.hw_mark");
     rig.set("publish.via.partition.root", "true");
@@ -158,7 +158,7 @@ async fn p15_partitions_under_the_name_of_their_root() {
 }
 
 #[tokio::test]
-async fn p15_a_partition_that_is_made_later_is_captured_through_its_root() {
+async fn new_partition_is_captured_through_its_root() {
     let mut rig = Rig::new(P15).await;
     rig.set("table.include.list", "public.t15,public.hw_mark");
     rig.stream("select 1").await;
@@ -172,7 +172,7 @@ async fn p15_a_partition_that_is_made_later_is_captured_through_its_root() {
 }
 
 #[tokio::test]
-async fn p19_odd_tables() {
+async fn only_logged_tables_produce_records() {
     let mut rig = Rig::new(
         "create table none(); create unlogged table u(id int primary key);
          create table base(id int primary key); create materialized view mv as select * from base;
@@ -191,7 +191,7 @@ async fn p19_odd_tables() {
 }
 
 #[tokio::test]
-async fn p20_identity_by_index() {
+async fn replica_identity_index_is_the_record_key() {
     let mut rig = Rig::new(
         "create table t(id int primary key, a int not null, b text);
          create unique index t_a on t(a); alter table t replica identity using index t_a",
@@ -217,7 +217,7 @@ async fn p20_identity_by_index() {
 }
 
 #[tokio::test]
-async fn p22_copy_upsert_and_merge() {
+async fn bulk_insert_upsert_and_merge_produce_row_changes() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -244,7 +244,7 @@ async fn p22_copy_upsert_and_merge() {
 }
 
 #[tokio::test]
-async fn p22_rows_of_one_copy_share_an_lsn_and_no_identity() {
+async fn rows_of_one_copy_share_an_lsn_but_not_an_identity() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
     let sink = rig.db.copy_in::<_, bytes::Bytes>("copy t from stdin").await.unwrap();
@@ -260,7 +260,7 @@ async fn p22_rows_of_one_copy_share_an_lsn_and_no_identity() {
 }
 
 #[tokio::test]
-async fn p23_a_table_is_captured_from_its_publication_on() {
+async fn table_is_captured_once_it_is_published() {
     let mut rig = Rig::new(
         "create table a(id int primary key); create table late(id int primary key);
          create publication dbz_publication for table a, hw_mark",
@@ -277,7 +277,7 @@ async fn p23_a_table_is_captured_from_its_publication_on() {
 }
 
 #[tokio::test]
-async fn p26_a_quiet_table_lets_the_slot_follow_the_log() {
+async fn slot_advances_while_captured_tables_are_idle() {
     let mut rig =
         Rig::new("create table quiet(id int primary key); create table noisy(id int, v text)")
             .await;
@@ -294,7 +294,7 @@ async fn p26_a_quiet_table_lets_the_slot_follow_the_log() {
 }
 
 #[tokio::test]
-async fn rolled_back_work_gives_nothing() {
+async fn rolled_back_changes_produce_no_records() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     let lines = rig
         .stream(

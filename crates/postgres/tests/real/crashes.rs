@@ -32,7 +32,7 @@ fn store_first(rig: &Rig, trail: &[Event], count: usize) {
 }
 
 #[tokio::test]
-async fn p13_a_kill_between_two_interleaved_transactions_loses_neither() {
+async fn crash_between_interleaved_transactions_loses_neither() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
     let mut other = PostgresServer::shared().client(&rig.database).await;
@@ -48,7 +48,7 @@ async fn p13_a_kill_between_two_interleaved_transactions_loses_neither() {
 }
 
 #[tokio::test]
-async fn p38_a_transaction_that_was_stored_in_part_goes_on_in_its_middle() {
+async fn partly_stored_transaction_resumes_at_the_next_event() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("select 1").await;
     rig.acknowledge = false;
@@ -95,7 +95,7 @@ fn history() -> impl Strategy<Value = Vec<Vec<String>>> {
 }
 
 #[test]
-fn any_history_crashed_anywhere_and_stored_up_to_anywhere_goes_on_exactly_there() {
+fn any_history_resumes_exactly_at_the_stored_offset() {
     // Six histories, times HW_SCALE. HW_CASES counts histories without a server, which cost a thousandth.
     let cases = (highwater_testkit::cases(6_000) / 1_000).max(6);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();

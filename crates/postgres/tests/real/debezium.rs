@@ -208,7 +208,7 @@ fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_and_values_are_debeziums_under_each_mode() {
+async fn keys_and_values_match_debezium_under_each_mode() {
     // The test needs many slots at once, so it has its own server.
     let server = PostgresServer::start();
     let mut rig = rig(&server).await;

@@ -62,7 +62,7 @@ async fn halted(rig: &mut Rig, server: &PostgresServer, how: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_may_end_in_any_way_and_come_back() {
+async fn no_change_is_lost_in_any_server_shutdown_mode() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
     rig.stream("insert into t values(0,0)").await;
@@ -83,7 +83,7 @@ async fn a_server_may_end_in_any_way_and_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standby_is_waited_for_and_once_promoted_refused_for_want_of_the_slot() {
+async fn standby_is_retried_and_rejected_after_promotion_without_a_slot() {
     let server = PostgresServer::start();
     let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
     rig.stream("insert into t values(0,0)").await;
@@ -108,7 +108,7 @@ async fn a_standby_is_waited_for_and_once_promoted_refused_for_want_of_the_slot(
 }
 
 #[tokio::test]
-async fn a_slot_that_is_dropped_while_it_is_read_is_named() {
+async fn slot_dropped_while_streaming_is_reported_as_missing() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     let slot = rig.slot().to_owned();
@@ -129,7 +129,7 @@ async fn a_slot_that_is_dropped_while_it_is_read_is_named() {
 }
 
 #[tokio::test]
-async fn a_slot_that_holds_too_much_is_warned_of_and_then_lost_by_name() {
+async fn slot_retaining_too_much_wal_warns_and_is_then_reported_lost() {
     let server = PostgresServer::start();
     let mut rig =
         Rig::on(&server, "create table t(id int primary key); create table noisy(v text)").await;
@@ -178,7 +178,7 @@ async fn a_slot_that_holds_too_much_is_warned_of_and_then_lost_by_name() {
 }
 
 #[tokio::test]
-async fn what_a_slot_holds_is_said_and_only_an_own_one_is_dropped() {
+async fn slot_retention_is_reported_and_only_an_owned_slot_is_dropped() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     let error = rig.release(rig.stored.last()).await.unwrap_err();
@@ -318,7 +318,7 @@ fn chosen(seed: u64, below: i64) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_may_be_cut_at_any_byte() {
+async fn connection_may_be_closed_at_any_byte() {
     let cases: i64 = highwater_testkit::rounds(12).into();
     let server = PostgresServer::start();
     for way in [Way::FromServer, Way::ToServer] {
@@ -380,7 +380,7 @@ async fn snapshot_in_the_dark(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_falls_silent_at_a_start_or_in_a_snapshot_is_given_up() {
+async fn silent_server_times_out_during_startup_or_snapshot() {
     let server = PostgresServer::start();
     let proxy = Proxy::start(server.port, Way::FromServer, Fault::Silent).await;
     let mut rig = Rig::on(&server, "create table t(id int primary key, v text)").await;

@@ -75,7 +75,7 @@ async fn a_value_that_a_partition_does_not_send_is_not_null() {
 }
 
 #[tokio::test]
-async fn a_dropped_and_an_added_column_are_no_rename_and_two_renames_are() {
+async fn inferred_ddl_distinguishes_renames_from_drop_and_add() {
     let mut rig = Rig::watchful("create table t(id int primary key, a int, b int)", &[]).await;
     rig.stream("insert into t values (1)").await;
     for (statements, expected) in [
@@ -94,7 +94,7 @@ async fn a_dropped_and_an_added_column_are_no_rename_and_two_renames_are() {
 }
 
 #[tokio::test]
-async fn a_record_fits_its_schema_and_an_infinite_date_is_debeziums() {
+async fn record_fits_its_schema_and_infinite_date_matches_debezium() {
     let mut rig =
         Rig::watchful("create table t(id int primary key, v text, day date)", &FORMS).await;
     rig.stream("select").await;

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::rig::Rig;
 
 #[tokio::test]
-async fn p18_odd_names() {
+async fn names_with_special_characters_are_delivered_verbatim() {
     let mut rig = Rig::new(
         r#"create schema "My.Schema";
            create table "My.Schema"."Order.Items ""q"""("Id" int primary key, "select" text,
@@ -29,7 +29,7 @@ async fn p18_odd_names() {
 }
 
 #[tokio::test]
-async fn p18b_columns_that_differ_only_by_case() {
+async fn columns_that_differ_only_by_case_stay_distinct() {
     let mut rig = Rig::new(r#"create table q1("A" int primary key, a text, "a.b" text)"#).await;
     let lines = rig.stream("insert into q1 values(1,'low','dot')").await;
     assert_eq!(lines, [r#"c +{"A":1,"a":"low","a.b":"dot"}"#]);

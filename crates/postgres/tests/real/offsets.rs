@@ -13,7 +13,7 @@ fn accepted(verdict: OffsetVerdict) -> highwater_connector::SourceOffset {
 }
 
 #[tokio::test]
-async fn an_offset_is_moved_forward_over_transactions_that_are_then_never_delivered() {
+async fn moving_an_offset_forward_skips_transactions() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     rig.task.take().unwrap().stop().await;
@@ -49,7 +49,7 @@ async fn an_offset_is_moved_back_as_far_as_the_slot_allows() {
 }
 
 #[tokio::test]
-async fn what_the_server_cannot_give_is_refused() {
+async fn invalid_or_unavailable_lsn_is_rejected() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     for wanted in [r#"{"lsn":"0/1"}"#, r#"{"lsn":"FFFF/0"}"#, r#"{"lsn":"x"}"#] {

@@ -26,7 +26,7 @@ async fn verdict(rig: &mut Rig) -> Option<&'static str> {
 }
 
 #[tokio::test]
-async fn p3_a_table_whose_update_would_begin_to_fail_is_refused_by_name() {
+async fn table_without_a_replica_identity_is_rejected() {
     for (schema, mode) in [
         ("create table t(id int, v int)", "filtered"),
         ("create table t(id int, v int)", "all_tables"),
@@ -57,7 +57,7 @@ async fn p3_a_table_whose_update_would_begin_to_fail_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn p3_a_table_that_is_left_out_may_lack_a_key() {
+async fn uncaptured_table_may_lack_a_key() {
     let mut rig =
         Rig::new("create table t(id int, v int); create table good(id int primary key)").await;
     rig.sql("insert into t values(1,1)").await;
@@ -66,7 +66,7 @@ async fn p3_a_table_that_is_left_out_may_lack_a_key() {
 }
 
 #[tokio::test]
-async fn p3_a_later_table_without_an_identity_is_left_out_with_a_warning() {
+async fn later_table_without_an_identity_is_skipped_with_a_warning() {
     let mut rig = Rig::new("create table good(id int primary key)").await;
     rig.started().await;
     rig.settle().await;
@@ -81,7 +81,7 @@ async fn p3_a_later_table_without_an_identity_is_left_out_with_a_warning() {
 }
 
 #[tokio::test]
-async fn p16_a_column_list_with_full_identity_is_refused() {
+async fn column_list_with_full_identity_is_rejected() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -114,7 +114,7 @@ async fn a_publication_that_leaves_operations_out_is_refused() {
 }
 
 #[tokio::test]
-async fn p23_tables_that_are_not_there_are_named() {
+async fn missing_included_tables_are_named_in_the_error() {
     let mut rig = Rig::new("create table t(id int primary key, v int)").await;
     rig.set("table.include.list", "public.t,public.nowhere");
     let refusal = rig.refused().await;
@@ -125,7 +125,7 @@ async fn p23_tables_that_are_not_there_are_named() {
 }
 
 #[tokio::test]
-async fn p23_disabled_makes_no_publication() {
+async fn autocreate_disabled_creates_no_publication() {
     let mut rig = Rig::new("create table t(id int primary key, v int)").await;
     rig.set("publication.autocreate.mode", "disabled");
     assert_eq!(rig.refused().await.code, code::PUBLICATION);
@@ -149,7 +149,7 @@ async fn a_publication_is_widened_and_never_narrowed() {
 }
 
 #[tokio::test]
-async fn a_table_that_may_not_be_read_is_refused_before_anything_is_made() {
+async fn unreadable_table_is_rejected_before_anything_is_created() {
     let mut rig = Rig::new("create table t(id int primary key, v int)").await;
     let user = format!("reader_{}", rig.database);
     rig.sql(&format!("create role {user} login replication password 'secret'")).await;

@@ -69,7 +69,7 @@ const OUT_AND_IN: [&str; 3] = [
 ];
 
 #[tokio::test]
-async fn a_table_that_was_out_of_the_publication_for_a_while_is_read_anew() {
+async fn temporarily_unpublished_table_is_read_again() {
     for (number, statements) in OUT_AND_IN.into_iter().enumerate() {
         for (running, mode) in [(false, "filtered"), (true, "filtered"), (true, "disabled")] {
             if number == 2 && crate::rig::is_before(15).await {
@@ -94,7 +94,7 @@ async fn a_table_that_was_out_of_the_publication_for_a_while_is_read_anew() {
 }
 
 #[tokio::test]
-async fn a_table_that_leaves_an_administrators_publication_stops_by_name() {
+async fn table_removed_from_an_administrators_publication_stops_the_task() {
     for (statement, is_added) in
         [("alter publication dbz_publication drop table b", true), (REMADE, true), (REMADE, false)]
     {
@@ -119,7 +119,7 @@ async fn a_table_that_leaves_an_administrators_publication_stops_by_name() {
 }
 
 #[tokio::test]
-async fn operations_that_were_left_out_for_a_while_are_made_up_for_unless_accepted() {
+async fn temporarily_omitted_operations_cause_a_snapshot_unless_accepted() {
     let narrowed = "alter publication dbz_publication set (publish = 'insert');
                     update a set v = 2;
                     alter publication dbz_publication set (publish = 'insert,update,delete,truncate')";
@@ -136,7 +136,7 @@ async fn operations_that_were_left_out_for_a_while_are_made_up_for_unless_accept
 }
 
 #[tokio::test]
-async fn what_leaves_the_publication_as_it_is_is_no_trouble() {
+async fn harmless_publication_changes_cause_no_snapshot() {
     let mut rig = Rig::capturing("disabled").await;
     rig.stopped().await;
     rig.sql("create table c(id int primary key); alter publication dbz_publication add table c")
@@ -153,7 +153,7 @@ async fn what_leaves_the_publication_as_it_is_is_no_trouble() {
 }
 
 #[tokio::test]
-async fn p16_a_row_filter_on_a_captured_table_is_refused_before_anything_is_made() {
+async fn row_filter_is_rejected_before_anything_is_created() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -175,7 +175,7 @@ async fn p16_a_row_filter_on_a_captured_table_is_refused_before_anything_is_made
 }
 
 #[tokio::test]
-async fn a_row_filter_that_appears_while_changes_are_read_stops_by_name() {
+async fn row_filter_added_while_streaming_stops_the_task() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -191,14 +191,14 @@ async fn a_row_filter_that_appears_while_changes_are_read_stops_by_name() {
 const REMADE: &str = "drop table b; create table b(id int primary key, v int)";
 
 #[tokio::test]
-async fn a_table_that_is_dropped_and_made_again_is_read_anew() {
+async fn recreated_table_is_read_again() {
     let mut rig = Rig::capturing("filtered").await;
     rig.run(&format!("{REMADE};; insert into b values(2,2)")).await;
     rig.assert_converges(&["a", "b"], "").await;
 }
 
 #[tokio::test]
-async fn a_publication_that_is_made_again_is_not_tried_for_ever() {
+async fn recreated_publication_is_a_permanent_error() {
     for known in [true, false] {
         let mut rig = Rig::capturing("disabled").await;
         rig.stopped().await;
@@ -222,7 +222,7 @@ async fn a_publication_that_is_made_again_is_not_tried_for_ever() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_taken_out_of_the_publication_is_read_anew() {
+async fn table_removed_from_the_publication_is_read_again() {
     let mut rig = Rig::capturing("filtered").await;
     rig.run("alter publication dbz_publication drop table a;; insert into a values(2,2)").await;
     rig.assert_converges(&["a", "b"], "").await;
@@ -230,7 +230,7 @@ async fn a_table_that_is_taken_out_of_the_publication_is_read_anew() {
 }
 
 #[tokio::test]
-async fn a_publication_that_is_narrowed_or_dropped_stops_by_name() {
+async fn narrowed_or_dropped_publication_stops_the_task() {
     for (statement, expected) in [
         ("alter publication dbz_publication set (publish = 'insert')", code::PUBLISH),
         ("drop publication dbz_publication", code::PUBLICATION),

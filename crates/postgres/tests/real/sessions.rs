@@ -7,7 +7,7 @@ use highwater_testkit::PostgresServer;
 use crate::rig::Rig;
 
 #[tokio::test]
-async fn all_ways_to_log_in_work() {
+async fn every_authentication_method_works() {
     for (user, password) in
         [("postgres", "secret"), ("legacy", "secret"), ("clear", "secret"), ("open", "")]
     {
@@ -25,7 +25,7 @@ async fn a_unix_socket_works() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_not_tried_again() {
+async fn wrong_password_is_not_retried() {
     for user in ["postgres", "legacy", "clear"] {
         let mut rig = Rig::new("create table t(id int primary key)").await;
         rig.set("database.user", user).set("database.password", "wrong");
@@ -37,7 +37,7 @@ async fn a_wrong_password_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_tried_again() {
+async fn unreachable_server_is_retried() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.set("database.port", "1");
     let error = rig.refused().await;
@@ -45,7 +45,7 @@ async fn a_server_that_is_not_there_is_tried_again() {
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_is_given_up() {
+async fn silent_peer_times_out() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.set("database.port", &listener.local_addr().unwrap().port().to_string());
@@ -55,7 +55,7 @@ async fn a_peer_that_says_nothing_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_cut_is_made_again_and_nothing_is_lost() {
+async fn terminated_connection_reconnects_without_loss() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     rig.sql(
@@ -73,7 +73,7 @@ async fn a_connection_that_is_cut_is_made_again_and_nothing_is_lost() {
 }
 
 #[tokio::test]
-async fn keepalives_are_answered_while_nobody_polls() {
+async fn keepalives_are_answered_while_the_task_is_not_polled() {
     let mut rig = Rig::new("create table t(id int primary key, v text)").await;
     rig.set("snapshot.mode", "no_data").set("status.update.interval.ms", "500");
     // Every session of this database is dropped by the server after a second of silence.
@@ -88,7 +88,7 @@ async fn keepalives_are_answered_while_nobody_polls() {
 }
 
 #[tokio::test]
-async fn a_row_above_the_limit_stops_by_name_behind_everything_before_it() {
+async fn oversized_row_stops_the_task_after_the_preceding_rows() {
     let mut rig = Rig::new("create table t(id int primary key, v text)").await;
     rig.set("producer.override.max.request.size", "100000").set("snapshot.mode", "no_data");
     rig.started().await;
@@ -117,7 +117,7 @@ async fn a_row_above_the_limit_stops_by_name_behind_everything_before_it() {
 }
 
 #[tokio::test]
-async fn a_large_row_of_a_table_that_is_not_captured_does_not_matter() {
+async fn oversized_row_of_an_uncaptured_table_is_ignored() {
     let mut rig = Rig::new(
         "create table t(id int primary key); create table big(id int primary key, v text);
          create publication dbz_publication for table t, big, hw_mark",
@@ -134,7 +134,7 @@ async fn a_large_row_of_a_table_that_is_not_captured_does_not_matter() {
 }
 
 #[tokio::test]
-async fn a_value_that_is_no_text_stops_and_is_not_tried_again() {
+async fn invalid_utf8_value_is_a_permanent_error() {
     // A SQL_ASCII database accepts any bytes.
     let name = "ascii_only";
     let maintenance = PostgresServer::shared().client("postgres").await;

@@ -3,7 +3,7 @@
 use crate::rig::Rig;
 
 #[tokio::test]
-async fn p8_ddl_inside_a_transaction() {
+async fn ddl_inside_a_transaction_is_announced_in_order() {
     let mut rig = Rig::new("create table t8(id int primary key, a int, b text)").await;
     rig.stream("insert into t8 values(1,1,'x')").await;
     let lines = rig
@@ -62,7 +62,7 @@ async fn p8_ddl_inside_a_transaction() {
 }
 
 #[tokio::test]
-async fn a_shape_that_changes_between_transactions_is_told_before_its_first_row() {
+async fn schema_change_is_announced_before_the_tables_next_row() {
     let mut rig =
         Rig::new("create table t(id int primary key); create table o(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
@@ -75,7 +75,7 @@ async fn a_shape_that_changes_between_transactions_is_told_before_its_first_row(
 }
 
 #[tokio::test]
-async fn a_new_primary_key_makes_a_version() {
+async fn new_primary_key_creates_a_table_version() {
     let mut rig =
         Rig::new("create table t(id int not null, n int not null, primary key(id))").await;
     rig.stream("insert into t values(1,1)").await;
@@ -91,7 +91,7 @@ async fn a_new_primary_key_makes_a_version() {
 }
 
 #[tokio::test]
-async fn p17_generated_columns_are_in_neither_phase() {
+async fn generated_columns_are_omitted_from_snapshot_and_stream() {
     let mut rig = Rig::new(
         "create table t(id int primary key, g int generated always as (id*2) stored, n int)",
     )

@@ -23,7 +23,7 @@ fn of<'a>(rig: &'a Rig, table: &'a str) -> impl Iterator<Item = &'a Event> {
 }
 
 #[tokio::test]
-async fn tables_come_in_order_between_marks() {
+async fn snapshot_tables_arrive_in_order_between_marks() {
     let mut rig =
         Rig::new("create table a(id int primary key, v text); create table b(id int primary key)")
             .await;
@@ -56,7 +56,7 @@ async fn tables_come_in_order_between_marks() {
 }
 
 #[tokio::test]
-async fn the_offset_goes_from_intent_over_snapshot_to_streaming() {
+async fn offset_state_goes_from_intent_to_snapshot_to_streaming() {
     let mut rig = Rig::new("create table a(id int primary key)").await;
     rig.started().await;
     rig.settle().await;
@@ -70,7 +70,7 @@ async fn the_offset_goes_from_intent_over_snapshot_to_streaming() {
 }
 
 #[tokio::test]
-async fn p37_snapshot_and_stream_together_are_the_table() {
+async fn snapshot_and_stream_replay_to_the_table() {
     let mut rig = Rig::new("create table t(id int primary key, v int)").await;
     rig.sql("insert into t select g, 0 from generate_series(1,3000) g").await;
     rig.set("snapshot.fetch.size", "100");
@@ -154,7 +154,7 @@ async fn a_snapshot_killed_in_the_middle_of_a_table_is_resumed() {
 }
 
 #[tokio::test]
-async fn points_hold_until_the_stream_is_past_them() {
+async fn snapshot_points_are_kept_until_the_stream_passes_them() {
     let mut rig = Rig::new("create table a(id int primary key, v int)").await;
     rig.sql("insert into a values(1,0)").await;
     rig.set("snapshot.fetch.size", "1");
@@ -177,7 +177,7 @@ async fn points_hold_until_the_stream_is_past_them() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_emptied_under_the_snapshot_is_not_taken_for_empty() {
+async fn table_truncated_during_a_snapshot_is_not_read_as_empty() {
     let mut rig =
         Rig::new("create table a(id int primary key); create table b(id int primary key)").await;
     rig.sql("insert into a select generate_series(1,200); insert into b values(1)").await;
@@ -194,7 +194,7 @@ async fn a_table_that_is_emptied_under_the_snapshot_is_not_taken_for_empty() {
 }
 
 #[tokio::test]
-async fn p16_a_snapshot_reads_what_the_publication_shows() {
+async fn snapshot_reads_only_published_columns() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -221,7 +221,7 @@ async fn p16_a_snapshot_reads_what_the_publication_shows() {
 }
 
 #[tokio::test]
-async fn p15_a_snapshot_has_the_names_of_the_stream() {
+async fn snapshot_names_partitions_as_the_stream_does() {
     for (via_root, expected) in [("false", vec!["ta", "tb"]), ("true", vec!["t"])] {
         let mut rig = Rig::new(
             "create table t(id int, k text, primary key(id,k)) partition by list(k);
@@ -245,7 +245,7 @@ async fn p15_a_snapshot_has_the_names_of_the_stream() {
 }
 
 #[tokio::test]
-async fn p19_a_snapshot_of_rows_without_columns() {
+async fn snapshot_reads_rows_without_columns() {
     let mut rig = Rig::new("create table none(); alter table none replica identity full").await;
     rig.sql("insert into none default values; insert into none default values").await;
     rig.started().await;
@@ -254,7 +254,7 @@ async fn p19_a_snapshot_of_rows_without_columns() {
 }
 
 #[tokio::test]
-async fn nothing_is_idle_before_everything_is_stored() {
+async fn no_idle_position_while_records_are_unstored() {
     let mut rig = Rig::new("create table a(id int primary key)").await;
     rig.set("snapshot.mode", "no_data").set("publication.autocreate.mode", "filtered");
     rig.set("table.include.list", "public.a,public.hw_mark").quiesce().await;
@@ -276,7 +276,7 @@ async fn nothing_is_idle_before_everything_is_stored() {
 }
 
 #[tokio::test]
-async fn nothing_is_idle_before_the_snapshot_is_stored() {
+async fn no_idle_position_before_the_snapshot_is_stored() {
     let mut rig = Rig::new("create table a(id int primary key); insert into a values(1)").await;
     rig.acknowledge = false;
     rig.started().await;
@@ -303,7 +303,7 @@ async fn nothing_is_idle_before_the_snapshot_is_stored() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_tables_that_went_away_ends_all_the_same() {
+async fn snapshot_completes_after_its_tables_are_dropped() {
     let mut rig = Rig::new("create table a(id int primary key); insert into a values(1)").await;
     rig.set("table.include.list", "public.a");
     rig.started().await;
@@ -318,7 +318,7 @@ async fn a_snapshot_of_tables_that_went_away_ends_all_the_same() {
 }
 
 #[tokio::test]
-async fn a_long_poll_comes_back_in_time() {
+async fn idle_poll_returns_promptly() {
     let mut rig = Rig::new("create table a(id int primary key)").await;
     rig.set("snapshot.mode", "no_data");
     rig.started().await;

@@ -21,7 +21,7 @@ fn edit(rig: &Rig, change: impl FnOnce(&mut highwater_connector::SourceOffset)) 
 }
 
 #[tokio::test]
-async fn an_intent_is_stored_before_the_slot_is_made() {
+async fn intent_is_stored_before_the_slot_is_created() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.started().await;
     let stored = rig.stored.0.lock().unwrap().clone();
@@ -32,7 +32,7 @@ async fn an_intent_is_stored_before_the_slot_is_made() {
 }
 
 #[tokio::test]
-async fn without_a_stored_intent_no_slot_is_made() {
+async fn no_slot_is_created_without_a_stored_intent() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     *rig.stored.1.lock().unwrap() = Some(0);
     assert_eq!(rig.refused().await.code, "LOG_AWAY");
@@ -43,7 +43,7 @@ async fn without_a_stored_intent_no_slot_is_made() {
 }
 
 #[tokio::test]
-async fn a_slot_whose_position_was_not_stored_is_made_again() {
+async fn slot_without_a_stored_position_is_recreated() {
     let mut rig = Rig::new("create table t(id int primary key); insert into t values(1)").await;
     *rig.stored.1.lock().unwrap() = Some(1);
     assert_eq!(rig.refused().await.code, "LOG_AWAY");
@@ -72,7 +72,7 @@ async fn an_intent_with_its_slot_begins_again() {
 }
 
 #[tokio::test]
-async fn a_position_without_a_slot_is_refused_and_no_slot_is_made() {
+async fn position_without_a_slot_is_rejected_and_creates_no_slot() {
     let mut rig = stopped().await;
     rig.sql(&format!("select pg_drop_replication_slot('{}')", rig.slot())).await;
     let refusal = rig.refused().await;
@@ -84,7 +84,7 @@ async fn a_position_without_a_slot_is_refused_and_no_slot_is_made() {
 }
 
 #[tokio::test]
-async fn p28_a_slot_whose_log_was_removed_is_refused() {
+async fn slot_whose_wal_was_removed_is_rejected() {
     let server = PostgresServer::start();
     let mut rig =
         Rig::on(&server, "create table t(id int primary key); create table noisy(v text)").await;
@@ -109,7 +109,7 @@ async fn p28_a_slot_whose_log_was_removed_is_refused() {
 }
 
 #[tokio::test]
-async fn p39_a_slot_that_was_moved_on_is_refused_with_both_numbers() {
+async fn advanced_slot_is_rejected_with_both_positions() {
     let mut rig = stopped().await;
     rig.sql("insert into t values(2)").await;
     let sql = format!("select pg_replication_slot_advance('{}', pg_current_wal_lsn())", rig.slot());
@@ -122,7 +122,7 @@ async fn p39_a_slot_that_was_moved_on_is_refused_with_both_numbers() {
 }
 
 #[tokio::test]
-async fn p39_the_remedy_that_is_named_works() {
+async fn remedy_for_an_advanced_slot_works() {
     let mut rig = stopped().await;
     rig.sql("insert into t values(2)").await;
     let sql = format!("select pg_replication_slot_advance('{}', pg_current_wal_lsn())", rig.slot());
@@ -148,7 +148,7 @@ async fn a_slot_without_an_offset_is_refused_and_stays() {
 }
 
 #[tokio::test]
-async fn a_slot_without_an_offset_is_adopted_where_it_stands() {
+async fn adopted_slot_resumes_at_its_confirmed_position() {
     let mut rig = stopped().await;
     rig.sql("insert into t values(2)").await;
     rig.stored.0.lock().unwrap().clear();
@@ -162,7 +162,7 @@ async fn a_slot_without_an_offset_is_adopted_where_it_stands() {
 }
 
 #[tokio::test]
-async fn a_slot_without_an_offset_is_made_again_when_told() {
+async fn resnapshot_recreates_a_slot_without_an_offset() {
     let mut rig = stopped().await;
     rig.stored.0.lock().unwrap().clear();
     rig.trail.clear();
@@ -228,7 +228,7 @@ async fn a_position_of_the_future_or_of_another_server_is_refused() {
 }
 
 #[tokio::test]
-async fn an_offset_without_identity_is_given_the_servers_and_keeps_what_it_does_not_know() {
+async fn bare_offset_gets_the_server_identity_and_keeps_unknown_fields() {
     let mut rig = stopped().await;
     let lsn = rig.stored.last().unwrap().text("lsn").unwrap().to_owned();
     let bare = format!(r#"{{"lsn":"{lsn}","note":"by hand"}}"#);
@@ -241,7 +241,7 @@ async fn an_offset_without_identity_is_given_the_servers_and_keeps_what_it_does_
 }
 
 #[tokio::test]
-async fn a_slot_that_somebody_reads_is_waited_for() {
+async fn active_slot_is_a_retriable_error() {
     let mut rig = stopped().await;
     let mut other = Rig::new("create table t(id int primary key)").await;
     other.values.clone_from(&rig.values);
@@ -254,7 +254,7 @@ async fn a_slot_that_somebody_reads_is_waited_for() {
 }
 
 #[tokio::test]
-async fn an_open_transaction_that_keeps_the_slot_from_being_made_is_named() {
+async fn transaction_that_blocks_slot_creation_is_named() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.set("slot.create.timeout.ms", "1000");
     let open = PostgresServer::shared().client(&rig.database).await;
@@ -269,7 +269,7 @@ async fn an_open_transaction_that_keeps_the_slot_from_being_made_is_named() {
 }
 
 #[tokio::test]
-async fn a_stop_tells_the_server_nothing_new() {
+async fn stop_confirms_no_unstored_position() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;
     rig.acknowledge = false;
@@ -282,7 +282,7 @@ async fn a_stop_tells_the_server_nothing_new() {
 }
 
 #[tokio::test]
-async fn a_publication_that_went_away_is_not_made_again_behind_a_position() {
+async fn dropped_publication_is_not_recreated_once_an_offset_exists() {
     let mut rig = stopped().await;
     rig.sql("drop publication dbz_publication").await;
     assert_eq!(rig.refused().await.code, code::PUBLICATION);
@@ -290,7 +290,7 @@ async fn a_publication_that_went_away_is_not_made_again_behind_a_position() {
 }
 
 #[tokio::test]
-async fn a_table_that_joins_is_read_before_its_changes() {
+async fn newly_captured_table_is_read_before_its_changes() {
     let mut rig = Rig::new(
         "create table a(id int primary key); create table late(id int primary key, v text)",
     )

@@ -72,7 +72,7 @@ async fn each_kind_of_change_is_named_and_the_table_is_read_again() {
 }
 
 #[tokio::test]
-async fn maintenance_reads_nothing() {
+async fn maintenance_statements_cause_no_snapshot() {
     // An open transaction of another test would keep the rows from counting as old.
     let server = PostgresServer::start();
     let maintenance = [
@@ -355,7 +355,7 @@ async fn rows_that_arrive_under_no_captured_name_are_read() {
 }
 
 #[tokio::test]
-async fn a_dropped_table_that_was_left_out_is_not_taken_for_a_partition() {
+async fn dropped_uncaptured_table_is_not_mistaken_for_a_partition() {
     let schema =
         format!("create table secrets(id int primary key, v int, ssn text); {PARTITIONED}");
     for list in [ONLY_M, ("table.exclude.list", "public.secrets")] {

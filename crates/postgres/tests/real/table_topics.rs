@@ -23,7 +23,7 @@ fn told(rig: &Rig) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn each_table_has_a_topic_and_an_altered_one_is_told_on_none() {
+async fn each_table_has_its_own_topic_without_ddl_records() {
     let mut rig =
         rig("create table a(id int primary key, v int); create table \"B b\"(n int); alter table \"B b\" replica identity full").await;
     rig.stream(
@@ -77,7 +77,7 @@ async fn a_changed_key_keeps_what_the_update_did_not_touch() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_was_cut_off_leaves_no_row_behind() {
+async fn interrupted_snapshot_leaves_no_stale_row() {
     let mut rig =
         rig("create table a(id int primary key, v int); create table e(id int primary key)").await;
     rig.sql("insert into a select g,0 from generate_series(1,500) g").await;
@@ -101,7 +101,7 @@ async fn a_snapshot_that_was_cut_off_leaves_no_row_behind() {
 }
 
 #[tokio::test]
-async fn two_tables_with_one_topic_are_refused_by_name() {
+async fn tables_with_colliding_topic_names_are_rejected() {
     let mut rig =
         rig("create table \"a b\"(id int primary key); create table a_b(id int primary key)").await;
     let error = rig.refused().await;

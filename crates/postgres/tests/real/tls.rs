@@ -69,7 +69,7 @@ async fn stopped(rig: &mut Rig) {
 }
 
 #[tokio::test]
-async fn each_mode_keeps_its_promise() {
+async fn each_sslmode_enforces_its_checks() {
     let (server, files) = (PostgresServer::start(), Files::new());
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let (root, wrong) = (files.put("ours.pem", ours.pem()), files.put("theirs.pem", theirs.pem()));
@@ -129,7 +129,7 @@ async fn each_mode_keeps_its_promise() {
 }
 
 #[tokio::test]
-async fn the_words_say_what_is_wrong_with_a_certificate() {
+async fn certificate_errors_name_the_cause() {
     let (server, files) = (PostgresServer::start(), Files::new());
     let ours = Authority::new("ours");
     let mut rig = Rig::on(&server, "create table t(id int primary key)").await;
@@ -194,7 +194,7 @@ async fn a_client_certificate_logs_in_where_the_server_asks_for_one() {
 }
 
 #[tokio::test]
-async fn files_that_are_none_are_named_and_never_shown() {
+async fn invalid_tls_files_are_named_without_their_contents() {
     // The shared server has no TLS, and the files are read only if the server offers it.
     let tls = PostgresServer::start();
     serve(&tls, &Authority::new("ours").server(&["127.0.0.1"])).await;
@@ -213,7 +213,7 @@ async fn files_that_are_none_are_named_and_never_shown() {
 }
 
 #[tokio::test]
-async fn a_login_is_not_handed_on_by_somebody_in_between() {
+async fn channel_binding_defeats_a_man_in_the_middle() {
     let server = PostgresServer::start();
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     serve(&server, &ours.server(&["127.0.0.1"])).await;
@@ -227,7 +227,7 @@ async fn a_login_is_not_handed_on_by_somebody_in_between() {
 }
 
 #[tokio::test]
-async fn tls_says_nothing_on_a_unix_socket() {
+async fn sslmode_is_ignored_on_a_unix_socket() {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     ways(&mut rig, "require", "", &PostgresServer::shared().dir);
     rig.started().await;

@@ -25,7 +25,7 @@ async fn both(schema: &str, table: &str, rows: &[&str], expected: &[&str]) {
 }
 
 #[tokio::test]
-async fn p5_numbers() {
+async fn numbers_keep_the_servers_text() {
     if crate::rig::is_before(15).await {
         return;
     }
@@ -53,7 +53,7 @@ async fn p5_numbers() {
 }
 
 #[tokio::test]
-async fn p6_times() {
+async fn dates_and_times_keep_the_servers_text() {
     both(
         "create table t6(id int primary key, d date, ts timestamp, tz timestamptz, tm time, tmz timetz);
          do $$ begin execute format('alter database %I set timezone = ''America/New_York''',
@@ -86,7 +86,7 @@ create table t7(id int primary key, a int[], b text[], c mood[], d posint, e pt,
   m mood, bo boolean);"#;
 
 #[tokio::test]
-async fn p7_shapes() {
+async fn arrays_and_other_types_keep_the_servers_text() {
     if crate::rig::is_before(14).await {
         return;
     }
@@ -110,7 +110,7 @@ async fn p7_shapes() {
 }
 
 #[tokio::test]
-async fn p7_enum_labels_that_are_added_and_renamed_in_mid_stream() {
+async fn enum_labels_may_be_added_and_renamed_while_streaming() {
     let mut rig = Rig::new(
         "create type mood as enum('sad','ok'); create table t(id int primary key, m mood)",
     )
@@ -128,7 +128,7 @@ async fn p7_enum_labels_that_are_added_and_renamed_in_mid_stream() {
 }
 
 #[tokio::test]
-async fn p7b_enums_of_one_name_in_two_schemas() {
+async fn enums_with_the_same_name_in_two_schemas_stay_distinct() {
     both(
         "create schema e1; create schema e2; create type e1.st as enum('a'); create type e2.st as enum('b');
          create table t(id int primary key, x e1.st, y e2.st)",

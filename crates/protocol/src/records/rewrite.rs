@@ -232,7 +232,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn what_was_chosen_stays_as_it_was(
+        fn rewrite_preserves_the_selected_records(
             batch in any_batch(),
             chosen in any::<u16>(),
             horizon in prop::option::of(0..4_000_000_000_000i64),
@@ -284,7 +284,7 @@ mod tests {
         }
 
         #[test]
-        fn another_codec_changes_no_record(
+        fn recompression_preserves_the_records(
             batch in any_batch(),
             codec in prop::sample::select(&Compression::ALL[..]),
         ) {

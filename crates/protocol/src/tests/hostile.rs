@@ -91,7 +91,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(32))]
 
     #[test]
-    fn a_cut_message_is_an_error(choices in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn truncated_message_is_an_error(choices in prop::collection::vec(any::<u8>(), 0..300)) {
         every_message(&mut Cut(&choices));
     }
 }
@@ -112,7 +112,7 @@ fn a_huge_array_in_a_small_body_is_an_error() {
 
 /// Two bytes on the wire must not become gigabytes in memory, whatever the frame's size.
 #[test]
-fn arrays_have_a_ceiling() {
+fn array_memory_is_limited() {
     let count = 3_000_000_u32;
     let mut body = BytesMut::new();
     body.extend_from_slice(&count.to_be_bytes());
@@ -122,7 +122,7 @@ fn arrays_have_a_ceiling() {
 }
 
 #[test]
-fn a_null_where_none_may_stand_is_an_error() {
+fn null_in_a_non_nullable_field_is_an_error() {
     let body = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff]);
     assert_eq!(MetadataRequest::decode_body(body, 0), Err(DecodeError::Null));
     let body = Bytes::from_static(&[0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0]);
@@ -137,13 +137,13 @@ fn a_negative_length_is_an_error() {
 }
 
 #[test]
-fn a_string_is_utf_8() {
+fn invalid_utf8_is_an_error() {
     let body = Bytes::from_static(&[0, 1, 0xff, 0]);
     assert_eq!(FindCoordinatorRequest::decode_body(body, 1), Err(DecodeError::Utf8));
 }
 
 #[test]
-fn a_varint_ends() {
+fn overlong_varint_is_an_error() {
     for bytes in [&[0xff, 0xff, 0xff, 0xff, 0xff, 1], &[0xff, 0xff, 0xff, 0xff, 0x1f, 1]] {
         let body = Bytes::from_static(bytes);
         assert_eq!(ApiVersionsRequest::decode_body(body, 3), Err(DecodeError::Varint));
@@ -171,7 +171,7 @@ fn a_header_of_an_unknown_version_is_read() {
 }
 
 #[test]
-fn frames_have_a_bound() {
+fn frame_length_is_limited() {
     let split = |bytes: &[u8]| frame::split(&mut BytesMut::from(bytes), 100);
     assert_eq!(split(&[0, 0, 0]), Ok(None));
     assert_eq!(split(&[0, 0, 0, 100]), Ok(None));

@@ -56,7 +56,7 @@ fn tagged_fields_are_left_out_when_they_are_the_default() {
 }
 
 #[test]
-fn a_request_frame_of_each_header() {
+fn request_frames_match_known_bytes_for_both_header_versions() {
     let mut out = BytesMut::new();
     frame::encode_request(&mut out, 0, 5, Some("me"), &ApiVersionsRequest::default());
     assert_eq!(out.as_ref(), [0, 0, 0, 12, 0, 18, 0, 0, 0, 0, 0, 5, 0, 2, b'm', b'e']);
@@ -67,7 +67,7 @@ fn a_request_frame_of_each_header() {
 
 /// The ApiVersions response uses header version 0 even if its body is flexible.
 #[test]
-fn a_response_frame_of_each_header() {
+fn response_frames_match_known_bytes_for_both_header_versions() {
     let mut out = BytesMut::new();
     frame::encode_response(&mut out, 3, 5, &ApiVersionsResponse::default());
     assert_eq!(out.as_ref(), [0, 0, 0, 12, 0, 0, 0, 5, 0, 0, 1, 0, 0, 0, 0, 0]);
@@ -94,7 +94,7 @@ fn error_codes_have_their_names() {
 
 /// A missing topic name is encoded as null from version 12 of the response, and as empty before.
 #[test]
-fn null_stands_only_in_its_versions() {
+fn null_is_encoded_only_in_nullable_versions() {
     let topic = MetadataResponseTopic { name: None, ..Default::default() };
     let response = MetadataResponse { topics: vec![topic], ..Default::default() };
     let name = |version| {

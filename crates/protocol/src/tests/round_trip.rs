@@ -27,12 +27,12 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn every_message_comes_back(choices in choices()) {
+    fn every_message_round_trips(choices in choices()) {
         every_message(&mut RoundTrip(&choices));
     }
 
     #[test]
-    fn a_request_frame_comes_back(choices in choices(), client in any::<Option<String>>()) {
+    fn request_frame_round_trips(choices in choices(), client in any::<Option<String>>()) {
         for version in FetchRequest::VERSIONS {
             let request = FetchRequest::sample(&mut Choices::new(&choices, version));
             let mut out = BytesMut::new();
@@ -51,7 +51,7 @@ proptest! {
     }
 
     #[test]
-    fn a_response_frame_comes_back(choices in choices()) {
+    fn response_frame_round_trips(choices in choices()) {
         for version in ApiVersionsResponse::VERSIONS {
             frame_of_response::<ApiVersionsResponse>(&choices, version);
         }
@@ -89,7 +89,7 @@ fn frame_of_response<M: Message + Sample + std::fmt::Debug + PartialEq>(
 }
 
 #[test]
-fn a_version_without_null_gets_empty() {
+fn null_becomes_empty_in_a_non_nullable_version() {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let mut out = BytesMut::new();
     request.encode(&mut out, 0);
@@ -99,7 +99,7 @@ fn a_version_without_null_gets_empty() {
 }
 
 #[test]
-fn a_string_too_long_for_its_version_is_cut_between_characters() {
+fn overlong_string_is_truncated_at_a_character_boundary() {
     let request =
         InitProducerIdRequest { transactional_id: Some("ß".repeat(20_000)), ..Default::default() };
     let mut out = BytesMut::new();
@@ -113,7 +113,7 @@ fn a_string_too_long_for_its_version_is_cut_between_characters() {
 }
 
 #[test]
-fn a_frame_comes_in_pieces() {
+fn frames_are_reassembled_from_single_bytes() {
     let mut received = BytesMut::new();
     let sent = [0, 0, 0, 2, 7, 8, 0, 0, 0, 0, 9];
     let mut frames = Vec::new();

@@ -57,7 +57,7 @@ fn is_from_java(batch: &Batch, compression: Compression, bytes: usize) {
 }
 
 #[test]
-fn java_writes_every_codec() {
+fn java_batches_decode_with_every_codec() {
     is_from_java(&fixture!("java-none"), Compression::None, 100);
     is_from_java(&fixture!("java-gzip"), Compression::Gzip, 70_000);
     is_from_java(&fixture!("java-snappy"), Compression::Snappy, 70_000);
@@ -66,7 +66,7 @@ fn java_writes_every_codec() {
 }
 
 #[test]
-fn librdkafka_writes_every_codec() {
+fn librdkafka_batches_decode_with_every_codec() {
     let codecs = [
         (Compression::Gzip, fixture!("rdkafka-gzip")),
         (Compression::Snappy, fixture!("rdkafka-snappy")),
@@ -87,14 +87,14 @@ fn librdkafka_writes_every_codec() {
 
 /// Both forms of Snappy are among the fixtures.
 #[test]
-fn snappy_comes_in_two_forms() {
+fn fixtures_cover_both_snappy_formats() {
     let mark = b"\x82SNAPPY\0";
     assert!(fixture!("java-snappy").bytes[61..].starts_with(mark));
     assert!(!fixture!("rdkafka-snappy").bytes[61..].starts_with(mark));
 }
 
 #[test]
-fn under_log_append_time_all_records_have_the_batch_s_time() {
+fn log_append_time_gives_all_records_the_batch_timestamp() {
     let batch = fixture!("java-log-append-time");
     assert_eq!(batch.header.timestamp_type(), TimestampType::LogAppendTime);
     assert!(records(&batch).iter().all(|record| record.timestamp == 1_700_000_009_999));
@@ -119,7 +119,7 @@ fn markers_are_recognised() {
 /// Every bit of a batch is covered by the CRC, is set by the leader, or invalidates the header when
 /// flipped.
 #[test]
-fn a_flipped_bit_is_found() {
+fn flipped_bit_is_detected() {
     let whole = fixture!("java-zstd").bytes;
     for bit in 0..whole.len() * 8 {
         let mut bytes = whole.to_vec();

@@ -46,12 +46,12 @@ proptest! {
     #![proptest_config(highwater_testkit::config(1000))]
 
     #[test]
-    fn random_bodies(codec in 0_i16..8, count: i32, body in vec(any::<u8>(), 0..200)) {
+    fn random_bodies_never_panic(codec in 0_i16..8, count: i32, body in vec(any::<u8>(), 0..200)) {
         open(enclosed(codec, count, &body));
     }
 
     #[test]
-    fn random_bodies_behind_a_codec_s_mark(
+    fn random_bodies_after_codec_magic_never_panic(
         codec in 1_i16..5,
         count in 0..9,
         body in vec(any::<u8>(), 0..200),
@@ -66,7 +66,7 @@ proptest! {
     }
 
     #[test]
-    fn flipped_bits(
+    fn flipped_bits_never_panic(
         codec in prop::sample::select(&Compression::ALL[..]),
         values in vec(vec(0_u8..4, 0..300), 1..5),
         bits in vec(any::<usize>(), 1..4),
@@ -81,7 +81,7 @@ proptest! {
     }
 
     #[test]
-    fn cut_bodies(
+    fn truncated_bodies_are_rejected(
         codec in prop::sample::select(&Compression::ALL[..]),
         values in vec(vec(0_u8..4, 0..300), 1..5),
         end: usize,
@@ -113,7 +113,7 @@ fn bombs_stop_at_the_limit() {
 
 /// A variable-length integer that exceeds its type's width is invalid.
 #[test]
-fn integers_end_within_their_width() {
+fn overlong_varints_are_rejected() {
     let record = |timestamp: &[u8], offset: &[u8]| {
         let fields = [&[0], timestamp, offset, &[1, 1, 0]].concat();
         let body = [&[fields.len() as u8 * 2], fields.as_slice()].concat();

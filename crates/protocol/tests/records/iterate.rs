@@ -23,7 +23,7 @@ fn whole_batches_are_found() {
 
 /// A fetch response may end with a batch that is truncated at any byte.
 #[test]
-fn a_cut_batch_ends_it() {
+fn iteration_stops_before_a_truncated_batch() {
     let (all, joined) = three();
     let mut starts: Vec<_> = all
         .iter()
@@ -42,7 +42,7 @@ fn a_cut_batch_ends_it() {
 }
 
 #[test]
-fn it_ends_behind_the_first_error() {
+fn iteration_stops_after_the_first_error() {
     let (all, joined) = three();
     let second = all[0].len();
     let broken = |at: usize, byte: u8| {
@@ -64,7 +64,7 @@ fn it_ends_behind_the_first_error() {
 
 /// Preallocated space reads as zeros, which must not parse as a batch.
 #[test]
-fn zeros_are_no_batch() {
+fn zeros_are_not_a_batch() {
     let mut found = batches(Bytes::from_static(&[0; 100]));
     assert_eq!(found.next(), Some(Err(BatchError::Magic { magic: 0 })));
     assert_eq!(found.next(), None);

@@ -54,7 +54,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn they_read_ours(ours in vec(record(), 1..20)) {
+    fn reference_codec_decodes_built_batches(ours in vec(record(), 1..20)) {
         let mut builder = BatchBuilder::new(Compression::None)
             .leader_epoch(7)
             .producer(70_000, 5, 30)
@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn we_read_theirs(ours in vec(record(), 1..20)) {
+    fn batches_from_the_reference_codec_decode(ours in vec(record(), 1..20)) {
         let expected: Vec<_> =
             (0..).zip(ours).map(|(offset, record)| Record { offset, ..record }).collect();
         let encoded: Vec<_> = expected.iter().map(|record| theirs(record.offset, record)).collect();

@@ -33,7 +33,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn records_come_back(
+    fn records_round_trip(
         codec in prop::sample::select(&Compression::ALL[..]),
         expected in vec(record(), 1..40),
         base_offset in 0..i64::MAX - 40,
@@ -56,7 +56,7 @@ proptest! {
     }
 
     #[test]
-    fn a_header_comes_back(
+    fn header_round_trips(
         base_offset in 0..i64::MAX / 2,
         epochs: (i32, i16),
         producer: (i64, i32),

@@ -14,7 +14,7 @@ fn at_or_after(batch: &Batch, timestamp: i64) -> Option<RecordTime> {
 }
 
 #[test]
-fn by_time() {
+fn search_finds_the_first_record_at_or_after_a_timestamp() {
     for codec in Compression::ALL {
         let batch = batch(&timed(codec, &[100, 999, 200]));
         assert_eq!(at_or_after(&batch, 0), at(0, 100));
@@ -27,14 +27,14 @@ fn by_time() {
 }
 
 #[test]
-fn by_exact_time_the_first() {
+fn exact_search_finds_the_first_match() {
     let batch = batch(&timed(Compression::Zstd, &[5, 9, 9, 3]));
     assert_eq!(batch.first_with(9, LIMIT), Ok(at(1, 9)));
     assert_eq!(batch.first_with(4, LIMIT), Ok(None));
 }
 
 #[test]
-fn records_without_a_time() {
+fn search_handles_records_without_timestamps() {
     let batch = batch(&timed(Compression::None, &[-1, -1]));
     let validated = batch.validate(LIMIT).unwrap();
     assert_eq!((validated.max_timestamp, validated.max_timestamp_offset_delta), (-1, 0));

@@ -23,7 +23,7 @@ fn offset_and_epoch_are_outside_of_the_crc() {
 }
 
 #[test]
-fn a_wrong_greatest_timestamp_is_corrected() {
+fn wrong_max_timestamp_is_corrected() {
     let mut bytes = timed(Compression::None, &[100, 999, 200]).to_vec();
     let (mut stamped, _) = BatchMut::parse(&mut bytes).unwrap();
     stamped.set_max_timestamp(TimestampType::CreateTime, 200);
@@ -38,7 +38,7 @@ fn a_wrong_greatest_timestamp_is_corrected() {
 }
 
 #[test]
-fn log_append_time_is_stamped_and_taken_back() {
+fn log_append_time_can_be_set_and_reverted() {
     let built = timed(Compression::Lz4, &[1, 2]);
     let mut bytes = built.to_vec();
     let (mut stamped, _) = BatchMut::parse(&mut bytes).unwrap();
@@ -54,7 +54,7 @@ fn log_append_time_is_stamped_and_taken_back() {
 }
 
 #[test]
-fn batches_are_stamped_one_behind_the_other() {
+fn consecutive_batches_are_stamped_in_place() {
     let one = timed(Compression::None, &[1, 2, 3]);
     let mut bytes = [one.clone(), one].concat();
     let (mut rest, mut offset) = (bytes.as_mut_slice(), 40);
@@ -68,7 +68,7 @@ fn batches_are_stamped_one_behind_the_other() {
 }
 
 #[test]
-fn a_cut_batch_cannot_be_stamped() {
+fn truncated_batch_cannot_be_stamped() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();
     let (needed, left) = (bytes.len(), bytes.len() - 1);
     let cut = BatchMut::parse(&mut bytes[..left]).map(|_| ());

@@ -45,7 +45,7 @@ fn a_good_batch_passes() {
 }
 
 #[test]
-fn an_unfit_crc() {
+fn wrong_crc_is_rejected() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();
     bytes[40] ^= 1;
     let broken = Batch::parse(&bytes.into()).unwrap();
@@ -54,7 +54,7 @@ fn an_unfit_crc() {
 
 /// This count makes other codecs allocate space for 2^31 - 1 records.
 #[test]
-fn a_huge_count_with_a_valid_crc() {
+fn huge_count_with_a_valid_crc_is_rejected() {
     let huge = i32::MAX.to_be_bytes();
     let last = (i32::MAX - 1).to_be_bytes();
     for codec in Compression::ALL {
@@ -74,7 +74,7 @@ fn a_huge_count_with_a_valid_crc() {
 }
 
 #[test]
-fn a_wrong_count() {
+fn wrong_count_is_rejected() {
     let bytes = patched(RECORD_COUNT, &2_i32.to_be_bytes());
     assert_eq!(validate(bytes), count(2, "the last offset delta does not match the count"));
     let mut bytes = patched(RECORD_COUNT, &2_i32.to_be_bytes());
@@ -87,7 +87,7 @@ fn a_wrong_count() {
 }
 
 #[test]
-fn offsets_that_do_not_rise_by_one() {
+fn non_consecutive_offsets_are_rejected() {
     let reason = "the offset does not increase or is outside the batch";
     let second = FIRST_RECORD + RECORD_SIZE + 3;
     for delta in [0, 4, 6, 1] {
@@ -98,7 +98,7 @@ fn offsets_that_do_not_rise_by_one() {
 }
 
 #[test]
-fn lengths_that_do_not_fit() {
+fn invalid_field_lengths_are_rejected() {
     let first = |at, byte| validate(patched(FIRST_RECORD + at, &[byte]));
     assert_eq!(first(0, 1), record(0, "invalid length"));
     assert_eq!(first(0, 0x7f), record(0, "invalid length"));
@@ -114,7 +114,7 @@ fn lengths_that_do_not_fit() {
 }
 
 #[test]
-fn a_codec_that_does_not_exist() {
+fn unknown_codec_is_rejected() {
     for id in 5..8 {
         assert_eq!(validate(patched(21, &id_bytes(id))), Err(BatchError::Codec { id }));
     }
@@ -125,7 +125,7 @@ fn id_bytes(id: i16) -> [u8; 2] {
 }
 
 #[test]
-fn bytes_that_are_not_of_their_codec() {
+fn invalid_compressed_data_is_rejected() {
     for codec in Compression::ALL.into_iter().skip(1) {
         let bytes = patched(21, &id_bytes(codec as i16));
         let found = validate(bytes);
@@ -159,7 +159,7 @@ fn an_empty_batch_is_read() {
 
 /// The body must consist entirely of records.
 #[test]
-fn a_byte_behind_the_records() {
+fn trailing_byte_after_the_records_is_rejected() {
     let mut bytes = timed(Compression::None, &[1]).to_vec();
     bytes.push(0);
     let length = i32::try_from(bytes.len()).unwrap() - 12;

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_written_as_the_instance_reads_them() {
+    fn values_are_written_in_the_instances_formats() {
         let decimal = |text: &str| Value::from(text.parse::<Decimal>().unwrap());
         let cases = [
             (decimal("-1E-8"), None, "-0.00000001"),

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stored_offset_of_version_2_is_read_whole() {
+    fn stored_offset_of_version_2_round_trips() {
         let fixture = include_str!("../../tests/fixtures/offset-version-2.json");
         let stored: SourceOffset = serde_json::from_str(fixture).unwrap();
         let read = Offset::parse(&stored, stored.text("fingerprint").unwrap()).unwrap();

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_a_value_of_its_type_or_none() {
+    fn text_is_parsed_as_its_type_or_rejected() {
         let cases = [
             ("int8", "12.0", Some(Value::Int8(12))),
             ("int8", "128", None),

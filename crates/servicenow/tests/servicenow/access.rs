@@ -21,7 +21,7 @@ use crate::source_rig::{PAGE, Source};
 use crate::world::{OAUTH, World, wait};
 
 #[tokio::test(start_paused = true)]
-async fn a_token_is_renewed_before_its_end_and_when_it_is_revoked() {
+async fn token_is_renewed_before_expiry_and_after_revocation() {
     for (grant, renewal) in
         [("client_credentials", "client_credentials"), ("password", "refresh_token")]
     {
@@ -39,7 +39,7 @@ async fn a_token_is_renewed_before_its_end_and_when_it_is_revoked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn secrets_that_come_back_in_an_answer_are_not_passed_on() {
+async fn secrets_echoed_in_a_response_are_masked() {
     let echo = r#"{"error":"open-sesame client-sesame Y29ubmVjdDpvcGVuLXNlc2FtZQ=="}"#;
     let world = World::meddled(1, Box::new(move |_, answer| *answer.body_mut() = echo.into()));
     let error =
@@ -197,7 +197,7 @@ async fn mutual_tls_works_directly_and_through_a_proxy() {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_cut_or_too_large_is_asked_for_again() {
+async fn truncated_or_oversized_response_is_requested_again() {
     let (folder, (listener, port)) = (TempDir::new().unwrap(), listen().await);
     let world = over_http(&folder);
     tokio::spawn(serve(listener, world.simulator.clone()));

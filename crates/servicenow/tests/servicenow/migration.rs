@@ -40,7 +40,7 @@ async fn a_translated_source_begins_a_margin_before_the_last_poll() {
 }
 
 #[test]
-fn tables_of_the_cloud_source_become_aliases_and_a_query_is_left_to_a_person() {
+fn cloud_source_tables_become_aliases_and_queries_need_manual_work() {
     let old = json!({
         "connector.class": "ServiceNowSourceV2", "tables.num": "2", "auth.type": "BASIC",
         "table1.name": "incident", "table1.topic": "a", "table1.display.value": "ALL",
@@ -69,7 +69,7 @@ fn a_translated_sink_behaves_as_the_old_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_check_tells_missing_stale_extra_and_repeated_rows() {
+async fn check_reports_missing_stale_extra_and_duplicate_rows() {
     let world = World::new(1);
     for (id, state) in [("same", "1"), ("missing", "1"), ("stale", "1"), ("stale", "2")] {
         world.instance().write("incident", id, row([("state", state)]), 0);

@@ -34,7 +34,7 @@ fn i7_another_table_or_query_never_takes_over_an_offset() {
 }
 
 #[test]
-fn i8_a_partition_has_one_text_whatever_else_is_configured() {
+fn i8_partition_key_is_independent_of_other_settings() {
     holds(8, ("[aA][cC][mM][eE]", " {0,2}", 1..50_000), async |(host, blanks, page)| {
         let keys = format!(
             "snow.url=https://{host}.test/; t.query={blanks}a=1; t.batch.size={page}; t.topic={host}"
@@ -79,7 +79,7 @@ fn i10_each_table_has_one_task_and_moves_only_to_a_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offset_goes_back_freely_forward_when_meant_and_never_into_the_future() {
+async fn offset_moves_back_freely_forward_with_allow_skip_never_to_the_future() {
     let world = World::new(1);
     world.fill(1, 1, "open");
     let source = Source::run(&world, "").await;
@@ -109,7 +109,7 @@ fn exactly_once_is_not_supported() {
 }
 
 #[test]
-fn instances_behind_one_gateway_have_partitions_of_their_own() {
+fn instances_behind_one_gateway_have_separate_partitions() {
     let of = |rest| {
         partition(&Source::new(&World::new(1), &format!("snow.url=https://gate.test{rest}")))
     };

@@ -42,7 +42,7 @@ async fn hidden_rows_are_counted_once_in_the_status_the_doctor_and_a_metric() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_capped_page_is_not_taken_for_hidden_rows() {
+async fn capped_page_is_not_mistaken_for_hidden_rows() {
     let world = World::new(1);
     world.fill(500, 20, "open");
     world.instance().switches.page_cap = Some(70);

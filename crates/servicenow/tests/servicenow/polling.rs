@@ -15,7 +15,7 @@ fn distinct(source: &Source) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_of_100_000_rows_arrives_once_and_the_dedup_bound_yields() {
+async fn second_of_100_000_rows_arrives_once_despite_the_dedup_limit() {
     let (recorder, world) = (PrometheusBuilder::new().build_recorder(), World::new(1));
     let _recording = metrics::set_default_local_recorder(&recorder);
     world.fill(100_000, 100_000, "open");
@@ -124,7 +124,7 @@ async fn an_hourly_limit_parks_the_source_and_uses_up_no_attempts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sleeping_instance_is_named_and_waited_for() {
+async fn hibernating_instance_is_reported_and_retried() {
     let world = World::new(1);
     world.fill(1, 1, "open");
     world.instance().faults.push(Scheduled {
@@ -161,7 +161,7 @@ async fn a_table_that_is_too_large_to_count_is_read_without() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_capped_page_of_hidden_rows_is_not_taken_for_all() {
+async fn capped_page_of_hidden_rows_is_not_mistaken_for_the_end() {
     let world = World::new(1);
     world.fill(1_500, 10, "secret");
     world.fill(1, 1, "open");

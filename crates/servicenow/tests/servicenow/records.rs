@@ -33,7 +33,7 @@ async fn a_record_is_keyed_by_sys_id_and_says_upsert() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cells_are_shown_as_asked() {
+async fn cells_follow_the_display_value_and_field_settings() {
     let cases = [
         ("", "caller_id", "u1"),
         ("t.fields=sys_id,sys_updated_on,caller_id.name", "caller_id.name", "Ann"),

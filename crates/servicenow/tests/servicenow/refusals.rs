@@ -26,7 +26,7 @@ async fn stops(switches: Value, keys: &str, expected: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_term_that_the_instance_drops_is_found() {
+async fn query_term_dropped_by_the_instance_is_detected() {
     stops(json!({}), "t.query=actve=true", "conditions on actve are ignored").await;
     stops(
         json!({}),
@@ -73,7 +73,7 @@ async fn a_zone_that_leaves_utc_is_found_before_the_offset_passes_the_gap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hidden_columns_are_found() {
+async fn hidden_columns_are_detected() {
     stops(json!({"hidden_columns": ["incident.sys_updated_on"]}), "", "column sys_updated_on")
         .await;
     stops(
@@ -111,7 +111,7 @@ async fn a_bad_row_stops_the_source_unless_it_is_to_be_skipped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_goes_back_is_told() {
+async fn instance_clock_set_back_is_reported() {
     let world = World::new(1);
     world.fill(1, 1, "open");
     let source = Source::run(&world, "").await;
@@ -121,7 +121,7 @@ async fn a_clock_that_goes_back_is_told() {
 }
 
 #[test]
-fn a_configuration_that_does_not_hold_together_names_its_key() {
+fn inconsistent_configuration_is_rejected_with_its_key() {
     let cases = [
         ("snow.url=https://me:secret@acme.test", "snow.url"),
         ("snow.auth.type=oauth2", "snow.oauth.client.id"),
@@ -151,12 +151,12 @@ fn a_configuration_that_does_not_hold_together_names_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_in_the_future_is_refused() {
+async fn start_time_in_the_future_is_rejected() {
     stops(json!({}), "t.start.timestamp=2026-01-01 02:00:00", "specify the time in UTC").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_witness_is_found_behind_hidden_rows() {
+async fn witness_is_found_after_hidden_rows() {
     let world = World::new(1);
     world.fill(100, 1, "secret");
     world.instance().write("incident", "z", row([]), 0);

@@ -23,7 +23,7 @@ fn rows(world: &World) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_instance_answers_is_classified() {
+async fn instance_responses_are_classified() {
     let cases = [
         (Fault::Status(403), json!("PERMISSION"), 0),
         (Fault::Status(409), json!("CONFLICT"), 0),
@@ -75,7 +75,7 @@ async fn a_404_is_a_failure_unless_the_row_is_gone_and_the_delete_may_be_a_repea
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_commits_what_is_before_it_and_writes_nothing_behind_it() {
+async fn failure_commits_earlier_records_and_writes_no_later_ones() {
     let world = World::new(1);
     world.instance().switches.aborted_writes.insert("incident".into(), "correlation_id=c3".into());
     let mut sink = creating(&world, "snow.sink.ordering=key", 6);
@@ -84,7 +84,7 @@ async fn a_failure_commits_what_is_before_it_and_writes_nothing_behind_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_all_records_would_meet_stops_the_task_and_passes_none_unwritten() {
+async fn fatal_error_stops_the_task_and_commits_no_unwritten_record() {
     let cases = [
         (json!({}), "snow.auth.password=wrong", "SNOW_LOGIN_REFUSED"),
         (json!({}), "reporter.error.topic=", "CONFIG_INVALID"),
@@ -114,7 +114,7 @@ async fn what_all_records_would_meet_stops_the_task_and_passes_none_unwritten() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_look_up_never_takes_another_row_for_its_own() {
+async fn lookup_never_matches_another_records_row() {
     let world = World::new(1);
     world.hide_secrets();
     world.instance().insert("incident", row([("correlation_id", "C0")]));
@@ -168,7 +168,7 @@ async fn batches_save_round_trips() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_semaphore_lowers_the_permits() {
+async fn throttled_instance_lowers_the_concurrency_limit() {
     let world = World::new(1);
     world.instance().switches.semaphore = Some(2);
     creating(&world, SIDE_BY_SIDE, 200).finish().await.unwrap();
@@ -192,7 +192,7 @@ async fn an_outage_makes_one_create_ambiguous_and_not_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_that_always_meets_a_500_is_rejected_unless_all_do() {
+async fn persistent_500_rejects_the_record_unless_all_requests_fail() {
     for (on, classifications) in [("POST", &["RETRIES_EXHAUSTED"][..]), ("incident?", &[])] {
         let world = World::new(1);
         let mut sink = creating(&world, &format!("{REPORTED}; {SIDE_BY_SIDE}"), 1);

@@ -220,7 +220,7 @@ async fn made_once(
 }
 
 #[test]
-fn i15_a_correlation_value_has_one_row_whatever_is_lost_or_late() {
+fn i15_correlation_value_has_one_row_despite_lost_or_late_requests() {
     holds(15, schedules(6), async |schedule| {
         let (_, rows) = made_once(&schedule, CORRELATED, "correlation_id").await?;
         prop_assert_eq!(rows, (0..ROWS).filter(|row| schedule.rows.contains(row)).count());
@@ -229,7 +229,7 @@ fn i15_a_correlation_value_has_one_row_whatever_is_lost_or_late() {
 }
 
 #[test]
-fn twin_a_look_up_without_settling_doubles_rows() {
+fn twin_lookup_without_settling_duplicates_rows() {
     let keys = format!("{CORRELATED}; {UNSETTLED}; {REPORTED}");
     breaks("doubled", schedules(0), async |it| {
         made_once(&it, &keys, "correlation_id").await.map(drop)
@@ -246,7 +246,7 @@ fn i15_a_derived_identity_has_one_row_without_any_settling() {
 }
 
 #[test]
-fn i16_a_post_is_repeated_only_when_it_is_known_not_to_be_done() {
+fn i16_post_is_retried_only_if_known_not_to_be_applied() {
     holds(16, schedules(0), async |schedule| {
         let posts =
             made_once(&schedule, REPORTED, "state").await?.0.requests("POST /api/now/table");
@@ -263,7 +263,7 @@ fn i16_a_post_is_repeated_only_when_it_is_known_not_to_be_done() {
 }
 
 #[test]
-fn twin_repeating_a_post_after_a_5xx_doubles_rows() {
+fn twin_retrying_a_post_after_a_5xx_duplicates_rows() {
     let keys = format!("snow.sink.create.ambiguous.behavior=retry; {REPORTED}");
     breaks("doubled", schedules(0), async |it| made_once(&it, &keys, "state").await.map(drop));
 }

@@ -27,7 +27,7 @@ async fn request(keys: &str, record: &Value) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn operation_table_and_id_are_found_as_configured() {
+async fn operation_table_and_id_follow_the_configuration() {
     let (a, b) = (id(1), id(2));
     let headed = |name: &str, text| json!({"key": a, "value": {}, "headers": {name: text}});
     let cases = [

@@ -227,7 +227,7 @@ fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
 }
 
 #[test]
-fn i4_no_second_is_read_before_it_is_over_by_the_instances_clock() {
+fn i4_no_second_is_read_before_it_ends_on_the_instances_clock() {
     holds(4, schedules(), async |schedule| {
         let pages = played(&schedule).await.0.requests(PAGE);
         prop_assert!(!pages.is_empty());
@@ -261,7 +261,7 @@ fn i5_the_start_is_inclusive_and_does_not_drift() {
 }
 
 #[test]
-fn i6_an_answer_that_is_not_whole_moves_nothing() {
+fn i6_incomplete_response_does_not_advance_the_position() {
     holds(6, schedules(), async |mut schedule| {
         schedule.fault_rate = 0.3;
         let world = World::new(schedule.seed);
@@ -290,7 +290,7 @@ fn i6_an_answer_that_is_not_whole_moves_nothing() {
 }
 
 #[test]
-fn i9_permits_and_retry_after_are_kept_by_all_tasks_together() {
+fn i9_all_tasks_together_respect_permits_and_retry_after() {
     holds(9, schedules(), async |schedule| {
         let journal = played(&schedule).await.0.requests("");
         for entry in &journal {
@@ -309,7 +309,7 @@ fn i9_permits_and_retry_after_are_kept_by_all_tasks_together() {
 }
 
 #[test]
-fn i11_what_is_held_is_two_pages_and_one_second_whatever_the_table() {
+fn i11_memory_is_bounded_to_two_pages_and_one_second() {
     holds(
         11,
         (any::<u64>(), 100..600_i64, 1..30_i64, 5..40_i64),

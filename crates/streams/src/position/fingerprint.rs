@@ -32,7 +32,7 @@ mod tests {
     use crate::tests::trails::{hw, record};
 
     #[test]
-    fn it_covers_what_a_record_is_and_not_where_it_stands() {
+    fn fingerprint_covers_content_but_not_offset_or_timestamp() {
         let id = "7:1:0:0";
         let one = record(&hw(1, 0), "value");
         let mark = Fingerprint::of(Some(&one), id);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_record_resumes_behind_it() {
+    fn matching_record_resumes_at_the_next_offset() {
         let facts = log(0, 10);
         assert_eq!(decide(&place(5, 3), &facts), Decision::AskRecord);
         let facts = Facts { record: Some(Found::Record(Some(MINE))), ..facts };
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn another_record_is_another_history() {
+    fn different_record_means_history_changed() {
         for found in [Some(OTHER), None] {
             let facts = Facts { record: Some(Found::Record(found)), ..log(0, 10) };
             assert_eq!(decide(&place(5, 3), &facts), Decision::HistoryChanged);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn above_the_end_an_ended_epoch_is_told_at_once() {
+    fn ended_epoch_beyond_the_log_end_means_history_changed() {
         let facts = log(0, 10);
         assert_eq!(decide(&place(10, 3), &facts), Decision::AskEpoch);
         for ended in [epoch(3, 8, Some(4)), epoch(3, 10, Some(4)), epoch(2, 8, Some(4))] {
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn above_the_end_of_the_same_epoch_it_waits_and_then_refuses() {
+    fn position_ahead_in_the_same_epoch_waits_and_then_fails() {
         for same in [epoch(3, 10, Some(3)), epoch(2, 10, Some(2)), epoch(3, 10, None)] {
             let waiting = Facts { epoch: same, ..log(0, 10) };
             assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold, "{same:?}");
@@ -197,21 +197,21 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_epoch_that_reaches_beyond_the_position_holds_it_still() {
+    fn ended_epoch_that_covers_the_position_still_waits() {
         // The record is in the log but not yet readable.
         let waiting = Facts { epoch: epoch(3, 15, Some(4)), ..log(0, 10) };
         assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold);
     }
 
     #[test]
-    fn below_the_start_it_is_gone() {
+    fn position_before_the_log_start_is_gone() {
         let facts = Facts { epoch: epoch(3, 20, Some(3)), ..log(10, 20) };
         assert_eq!(decide(&place(8, 3), &facts), Decision::Gone);
         assert_eq!(decide(&place(0, 3), &facts), Decision::Gone);
     }
 
     #[test]
-    fn just_below_the_start_nothing_is_missing_while_the_epoch_is_known() {
+    fn position_just_before_the_log_start_resumes_if_the_epoch_is_known() {
         let facts = log(10, 10);
         assert_eq!(decide(&place(9, 3), &facts), Decision::AskEpoch);
         let known = Facts { epoch: epoch(3, 10, Some(3)), ..facts };

@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_or_a_flag_is_the_same_as_its_text() {
+    fn number_or_boolean_equals_its_text() {
         assert_eq!(compare(&"10.50".into(), &10.5.into()), Match::Yes);
         assert_eq!(compare(&true.into(), &"true".into()), Match::Yes);
         assert_eq!(compare(&"10".into(), &1.into()), Match::No);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_text_and_nothing_else_does() {
+    fn star_is_the_only_wildcard() {
         for pattern in ["*", "BILL.*", "bill.invoice", "*.inv*e", "bill.invoice*", "b**e"] {
             assert!(fits(pattern, "Bill.Invoice"), "{pattern}");
         }

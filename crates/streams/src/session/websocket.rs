@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_of_a_message_is_slow() {
+    async fn client_that_reads_nothing_of_a_message_is_slow() {
         let ((socket, _client), second) = (io::duplex(8), Duration::from_secs(1));
         let writer = FrameWriter::new(socket);
         let sending = writer.send(vec![Bytes::from_static(&[b' '; 99])]);

@@ -79,7 +79,7 @@ fn write(log: &MemoryLog) {
 }
 
 #[tokio::test]
-async fn readers_side_by_side_each_get_what_they_are_granted() {
+async fn concurrent_readers_each_get_only_their_granted_data() {
     let log = log();
     let server = Server::with_stream(&log, json!({"requireGrants": true})).await;
     let whole = |id| json!({"id": id, "total": "12.50"});
@@ -109,7 +109,7 @@ async fn readers_side_by_side_each_get_what_they_are_granted() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_when_its_credential_or_a_grant_does() {
+async fn connection_closes_when_its_credential_or_grants_change() {
     type Case = (fn(&Ann) -> Pass, fn(&mut User), u16);
     let server = Server::with_stream(&rows(1), json!({"requireGrants": true})).await;
     let cases: [Case; 6] = [
@@ -136,7 +136,7 @@ fn masks() -> Value {
 }
 
 #[tokio::test]
-async fn a_masked_value_is_nowhere_in_a_record_of_any_shape() {
+async fn masked_value_appears_in_no_record_layout() {
     let rest = r#""op":"c","before":{"id":7,"total":null},"after":{"id":5550123,"total":"555.01"}"#;
     let mut changed = record(&hw(1, 0), &envelope(rest));
     changed.headers.push(("__debezium.oldkey".to_owned(), r#"{"id":5550199}"#.into()));
@@ -159,7 +159,7 @@ async fn a_masked_value_is_nowhere_in_a_record_of_any_shape() {
 }
 
 #[tokio::test]
-async fn a_position_says_nothing_of_a_masked_value() {
+async fn position_does_not_depend_on_a_masked_value() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({"masks": masks()})).await;
     let one = server.backlog("").await;
@@ -170,7 +170,7 @@ async fn a_position_says_nothing_of_a_masked_value() {
 }
 
 #[tokio::test]
-async fn a_position_goes_on_with_more_grants_and_not_in_silence_with_fewer() {
+async fn position_resumes_with_added_grants_and_reports_lost_ones() {
     let server = Server::with_stream(&rows(2), json!({"requireGrants": true})).await;
     let door = async |grants: &[&str]| server.entered_with(Ann::new(grants).by_token()).await;
     let [orders, items, more] =

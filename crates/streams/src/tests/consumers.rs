@@ -10,7 +10,7 @@ use super::trails::{TRAIL, row};
 use crate::StreamsConfig;
 
 #[tokio::test]
-async fn the_newest_connection_of_a_name_stays_whichever_server_has_it() {
+async fn newest_connection_fences_older_ones_across_servers() {
     let log = rows(0);
     drop(Server::with_stream(&log, json!({})).await);
     let shared = || Server::start(&log, StreamsConfig { is_shared: true, ..config() });
@@ -31,7 +31,7 @@ async fn the_newest_connection_of_a_name_stays_whichever_server_has_it() {
 }
 
 #[tokio::test]
-async fn one_that_is_busy_is_told_when_it_reads_again() {
+async fn busy_consumer_learns_it_was_fenced_when_it_reads_again() {
     let log = rows(0);
     (1..=100).for_each(|id| _ = log.append(TRAIL, large(id, 100_000)));
     drop(Server::with_stream(&log, json!({})).await);

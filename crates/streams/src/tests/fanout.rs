@@ -10,7 +10,7 @@ use super::sessions::{large, rows};
 use super::trails::{TRAIL, row};
 
 #[tokio::test]
-async fn a_record_is_fetched_once_for_all_at_the_tail_wherever_they_began() {
+async fn tail_record_is_fetched_once_for_all_connections() {
     let log = rows(0);
     let server = Server::with_stream(&log, json!({})).await;
     let mut clients = Vec::new();
@@ -29,7 +29,7 @@ async fn a_record_is_fetched_once_for_all_at_the_tail_wherever_they_began() {
 }
 
 #[tokio::test]
-async fn a_client_that_sleeps_holds_nobody_up_and_misses_nothing() {
+async fn stalled_client_blocks_nobody_and_misses_nothing() {
     let log = rows(0);
     let server = Server::with_stream(&log, json!({"bufferSize": 131_072})).await;
     let (mut asleep, mut awake) = (server.connect("orders").await, server.connect("orders").await);
@@ -41,7 +41,7 @@ async fn a_client_that_sleeps_holds_nobody_up_and_misses_nothing() {
 }
 
 #[tokio::test]
-async fn what_was_read_for_others_before_a_cut_is_not_sent_after_it() {
+async fn chunks_cached_before_a_truncation_are_not_sent_after_it() {
     let log = rows(0);
     let server = Server::with_stream(&log, json!({})).await;
     // These connections keep the fan-out group and its cached chunks alive.

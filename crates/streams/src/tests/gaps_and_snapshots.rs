@@ -125,7 +125,7 @@ async fn a_snapshot_between_transactions_is_sent_in_order_and_resumes_anywhere()
 }
 
 #[tokio::test]
-async fn a_table_topic_shows_a_lone_tombstone_and_a_truncate() {
+async fn table_topic_delivers_a_lone_tombstone_and_a_truncate() {
     let (log, topic) = (log(), "shop.public.orders");
     log.make(topic, 1);
     let tombstone =

@@ -112,7 +112,7 @@ fn truncate_and_ddl() {
 }
 
 #[test]
-fn a_table_of_a_pluggable_database_is_named_with_it() {
+fn pluggable_database_name_qualifies_the_table() {
     let mark = Hw { table_version: None, ..hw(2, 1) };
     let truncate = envelope(r#""op":"t""#).replace(r#""xmin":null"#, r#""pdb":"PDB1""#);
     let shown = plain(&record(&mark, &truncate));
@@ -120,7 +120,7 @@ fn a_table_of_a_pluggable_database_is_named_with_it() {
 }
 
 #[test]
-fn a_snapshot_begins_has_rows_and_ends() {
+fn snapshot_has_begin_row_and_end_records() {
     const META: &str = r#""qual_table":"public.orders","op_ts":"2026-10-26T07:33:20.123456Z","pos":"...","csn":"00000000/00000001","#;
     let mark = |index| Hw { table_version: None, ..snapshot(index) };
     let begin = envelope(r#""op":"snapshot_begin","point":"00000000/00000001""#);
@@ -147,7 +147,7 @@ fn a_snapshot_begins_has_rows_and_ends() {
 }
 
 #[test]
-fn columns_without_a_value_leave_the_image_and_are_listed() {
+fn columns_without_a_value_are_omitted_and_listed() {
     let states = ColumnStates {
         unchanged: vec!["note".to_owned()],
         unavailable: vec!["doc".to_owned(), "pic".to_owned()],
@@ -178,7 +178,7 @@ fn numbers_keep_their_text() {
 }
 
 #[test]
-fn nulls_can_be_left_out_and_values_be_texts() {
+fn nulls_can_be_omitted_and_values_written_as_strings() {
     let row = envelope(
         r#""op":"c","before":null,"after":{"a":1.50,"b":null,"c":"x\"y","d":true,"e":{"f":[1]}}"#,
     );
@@ -192,7 +192,7 @@ fn nulls_can_be_left_out_and_values_be_texts() {
 }
 
 #[test]
-fn names_labels_and_constants_are_the_streams_own() {
+fn names_labels_and_static_fields_are_configurable() {
     let own = encoding(json!({
         "beforeImageName": "old",
         "afterImageName": "new",
@@ -286,7 +286,7 @@ fn gap_and_error() {
 }
 
 #[test]
-fn what_is_no_record_of_a_trail_is_told() {
+fn invalid_trail_records_fail_to_decode() {
     let good = record(&hw(2, 0), &insert(5));
     let mut bad = vec![ReadRecord { headers: Vec::new(), ..good.clone() }];
     bad.push(ReadRecord { value: None, ..good.clone() });

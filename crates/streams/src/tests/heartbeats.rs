@@ -20,7 +20,7 @@ async fn moved_on(client: &mut Client, from: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn the_position_of_a_heartbeat_outlives_the_retention_of_what_was_left_out() {
+async fn heartbeat_position_survives_retention_of_filtered_records() {
     let log = rows(1);
     let rules = json!([{"action": "include", "filter": {"columnValues": {"id": [1, 9]}}}]);
     let server = Server::with_stream(&log, json!({"rules": rules})).await;
@@ -40,7 +40,7 @@ async fn the_position_of_a_heartbeat_outlives_the_retention_of_what_was_left_out
 }
 
 #[tokio::test]
-async fn who_begins_now_has_a_position_at_once() {
+async fn begin_now_provides_a_position_immediately() {
     let log = rows(2);
     let server = Server::with_stream(&log, json!({})).await;
     let caught_up = server.connect("orders?begin=now&heartbeat=3600").await.data().await;
@@ -54,7 +54,7 @@ async fn who_begins_now_has_a_position_at_once() {
 }
 
 #[tokio::test]
-async fn nobody_has_caught_up_who_lacks_what_was_written_before_the_connection() {
+async fn caught_up_waits_for_records_written_before_connecting() {
     let log = rows(2);
     let server = Server::with_stream(&log, json!({})).await;
     log.delay_watch(TRAIL, 0);
@@ -69,7 +69,7 @@ async fn nobody_has_caught_up_who_lacks_what_was_written_before_the_connection()
 }
 
 #[tokio::test]
-async fn a_heartbeat_says_what_is_kept_and_how_the_capture_stands() {
+async fn heartbeat_reports_the_oldest_record_and_connector_state() {
     let log = rows(3);
     let second = Server::with_stream(&log, json!({})).await.backlog("").await.remove(1);
     log.purge(TRAIL, 1);
@@ -82,7 +82,7 @@ async fn a_heartbeat_says_what_is_kept_and_how_the_capture_stands() {
 }
 
 #[tokio::test]
-async fn the_position_of_a_heartbeat_outlives_the_marker_behind_its_record() {
+async fn heartbeat_position_survives_deletion_of_a_following_marker() {
     let log = rows(2);
     log.compact_away(TRAIL, 1);
     let server = Server::with_stream(&log, json!({})).await;
@@ -96,7 +96,7 @@ async fn the_position_of_a_heartbeat_outlives_the_marker_behind_its_record() {
 }
 
 #[tokio::test]
-async fn behind_a_gap_the_position_before_it_is_not_given_again() {
+async fn heartbeat_after_a_gap_omits_the_old_position() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders?onGone=next&heartbeat=1").await;
@@ -108,7 +108,7 @@ async fn behind_a_gap_the_position_before_it_is_not_given_again() {
 }
 
 #[tokio::test]
-async fn they_do_not_keep_a_frozen_client_connected() {
+async fn heartbeats_do_not_keep_a_frozen_client_connected() {
     let server = Server::with_stream(&rows(1), json!({"tcpKeepAliveTimeout": 2})).await;
     let _frozen = server.connect("orders?heartbeat=1").await;
     server.status_once("orders", |status| status["connections"] == 0).await;

@@ -240,7 +240,7 @@ proptest! {
     }
 
     #[test]
-    fn now_recognises_what_is_older(
+    fn begin_now_suppresses_repeats_of_earlier_records(
         choices in proptest::collection::vec(any::<u8>(), 0..60),
         lanes in 1_usize..4,
     ) {
@@ -249,7 +249,7 @@ proptest! {
 }
 
 #[test]
-fn the_histories_hold_what_they_are_for() {
+fn generated_histories_cover_duplicates_generations_and_snapshots() {
     let mut source = Source::new(2);
     (0..=255).for_each(|choice| source.step(choice));
     let trail = source.log.records(TRAIL);

@@ -191,7 +191,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(1_000))]
 
     #[test]
-    fn each_event_is_seen_once_wherever_source_and_client_break_off(
+    fn each_event_is_seen_once_despite_source_and_client_restarts(
         events in proptest::collection::vec(proptest::sample::select(&EVENTS[..]), 0..12),
         steps in proptest::collection::vec((0_u8..10, 0_u8..5), 0..5),
     ) {
@@ -212,7 +212,7 @@ fn shown(partitions: i32, records: &[ReadRecord]) -> Vec<Value> {
 }
 
 #[test]
-fn parts_that_stand_together_are_one_update_with_the_last_ones_position() {
+fn key_change_in_one_partition_is_one_update_at_the_create() {
     let records = Event::Change.records(5);
     let [update] = shown(PARTITIONS, &records).try_into().unwrap();
     assert_eq!((&update["op_type"], &update["before"]["id"]), (&json!("UPDATE"), &json!(5)));
@@ -227,7 +227,7 @@ fn parts_that_stand_together_are_one_update_with_the_last_ones_position() {
 }
 
 #[test]
-fn parts_of_two_partitions_name_each_others_key() {
+fn key_change_across_partitions_names_the_other_key() {
     let [delete] = shown(PARTITIONS, &Event::Away.records(5)).try_into().unwrap();
     assert_eq!(delete["op_type"], "DELETE");
     let new_key: Value = serde_json::from_slice(&key(5, false)).unwrap();
@@ -237,7 +237,7 @@ fn parts_of_two_partitions_name_each_others_key() {
 }
 
 #[test]
-fn a_delete_whose_create_went_elsewhere_after_all_is_shown_before_what_follows() {
+fn held_delete_is_sent_before_the_next_event_if_no_create_follows() {
     let [delete, tombstone, create] = Event::Change.records(4).try_into().unwrap();
     let next = Event::Insert.records(5).remove(0);
     let kinds = |records: &[ReadRecord]| -> Vec<Value> {
@@ -256,7 +256,7 @@ fn a_tombstone_whose_delete_was_compacted_away_still_deletes() {
 }
 
 #[test]
-fn a_key_inside_a_schema_is_shown_without_it() {
+fn key_is_delivered_without_its_schema_wrapper() {
     let header = Bytes::from_static(br#"{"schema":{"type":"struct"},"payload":{"id":9}}"#);
     let delete = part(5, 0, Some("d"), Some(("__debezium.newkey", header)));
     let next = Event::Insert.records(6).remove(0);

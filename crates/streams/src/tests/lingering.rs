@@ -74,12 +74,12 @@ const fn millis(millis: u64) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_behind_which_there_is_nothing_is_sent_at_once() {
+async fn last_available_record_is_sent_immediately() {
     assert_eq!(sent(&trail([row(1)], Duration::ZERO)).await, [(0, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn records_that_are_at_hand_share_a_message() {
+async fn available_records_share_a_message() {
     assert_eq!(sent(&trail((1..=10).map(row), Duration::ZERO)).await, [(0, 10)]);
 }
 
@@ -100,7 +100,7 @@ async fn a_full_message_does_not_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_falls_silent_keeps_nothing_back() {
+async fn slow_fetch_does_not_delay_a_message_beyond_the_linger() {
     // More records are available after the first, but the second takes 40 ms to arrive.
     let log = trail([row(1), row(2)], millis(40));
     assert_eq!(sent(&log).await, [(45, 1), (80, 1)]);

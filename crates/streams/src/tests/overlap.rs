@@ -43,7 +43,7 @@ async fn repeats_are_suppressed_and_late_rows_are_not_wherever_a_client_resumes(
 }
 
 #[tokio::test]
-async fn reading_back_passes_a_long_overlap_to_the_page_that_was_in_flight() {
+async fn read_back_searches_past_a_long_run_of_older_records() {
     let log = log();
     append(&log, [9_000, 1], 0);
     append(&log, (10..3_000).chain([5_000]).chain(10..3_000), 10);

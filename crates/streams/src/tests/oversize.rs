@@ -24,7 +24,7 @@ async fn server(column: &str, encoding: Value) -> Server {
 }
 
 #[tokio::test]
-async fn chunks_make_up_the_record_and_none_has_a_position() {
+async fn chunks_reassemble_into_the_record_and_have_no_position() {
     let server = server("note", json!({"maxRecordSize": MOST, "truncateOrChunk": "chunk"})).await;
     let records = server.backlog("").await;
     let chunks = &records[1..records.len() - 1];
@@ -39,7 +39,7 @@ async fn chunks_make_up_the_record_and_none_has_a_position() {
 }
 
 #[tokio::test]
-async fn a_record_is_cut_to_fit_and_says_so() {
+async fn oversized_record_is_truncated_and_marked() {
     let cut = &server("note", json!({"maxRecordSize": MOST})).await.backlog("").await[1];
     assert!((MOST / 4..=MOST).contains(&cut.to_string().len()));
     assert!(long().starts_with(cut["after"]["note"].as_str().unwrap()));
@@ -47,7 +47,7 @@ async fn a_record_is_cut_to_fit_and_says_so() {
 }
 
 #[tokio::test]
-async fn one_that_cannot_be_cut_stops_the_client_until_the_limit_is_raised() {
+async fn untruncatable_record_stops_the_client_until_the_limit_is_raised() {
     let server = server("total", json!({"maxRecordSize": MOST})).await;
     let mut client = server.connect("orders").await;
     let last = client.data().await;

@@ -9,7 +9,7 @@ use crate::resource::{is_stream_name, merge};
 const ORDERS: &str = "/services/v2/stream/orders";
 
 #[tokio::test]
-async fn a_stream_is_made_shown_changed_and_deleted() {
+async fn stream_is_created_read_updated_and_deleted() {
     let log = log();
     log.append(TRAIL, row(1));
     let server = Server::start(&log, config()).await;
@@ -78,7 +78,7 @@ fn defaults(description: &str) -> Value {
 }
 
 #[tokio::test]
-async fn what_is_shown_can_be_sent_back() {
+async fn returned_configuration_is_accepted_as_input() {
     let log = log();
     let server = Server::with_stream(&log, json!({})).await;
     let shown = server.get(ORDERS).await.1["response"].clone();
@@ -89,7 +89,7 @@ async fn what_is_shown_can_be_sent_back() {
 }
 
 #[tokio::test]
-async fn streams_outlive_the_server() {
+async fn streams_survive_a_server_restart() {
     let log = log();
     let server = Server::with_stream(&log, json!({"bufferSize": 200_000})).await;
     let body = json!({"source": {"trail": TRAIL}});
@@ -103,7 +103,7 @@ async fn streams_outlive_the_server() {
 }
 
 #[tokio::test]
-async fn a_stored_stream_that_cannot_be_read_is_refused_alone_until_it_is_deleted() {
+async fn unreadable_stored_stream_fails_alone_and_can_be_deleted() {
     let log = log();
     drop(Server::with_stream(&log, json!({})).await);
     let put = async |value: &[u8]| {
@@ -156,7 +156,7 @@ async fn a_trail_may_have_a_name_of_one_letter() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused_by_name() {
+async fn invalid_configuration_error_names_the_attribute() {
     let log = log();
     let server = Server::start(&log, config()).await;
     let trail = json!({"trail": TRAIL});
@@ -210,7 +210,7 @@ async fn what_cannot_be_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn what_comes_later_is_refused_and_never_ignored() {
+async fn unimplemented_settings_are_rejected_not_ignored() {
     let log = log();
     let server = Server::start(&log, config()).await;
     let json = |attribute: &str, value: Value| json!({"source": {"trail": TRAIL}, "encoding": {"json": {attribute: value}}});
@@ -227,7 +227,7 @@ async fn what_comes_later_is_refused_and_never_ignored() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_no_trail_is_refused() {
+async fn unsuitable_source_topics_are_rejected() {
     let log = log();
     log.make("wide", 3);
     log.append("foreign", record(&hw(1, 0), "no JSON"));
@@ -249,7 +249,7 @@ async fn a_topic_that_is_no_trail_is_refused() {
 }
 
 #[tokio::test]
-async fn a_change_that_is_refused_changes_nothing() {
+async fn rejected_update_changes_nothing() {
     let log = log();
     let server = Server::with_stream(&log, json!({})).await;
     let before = server.get(ORDERS).await;
@@ -285,7 +285,7 @@ async fn names_and_bodies_are_checked() {
 }
 
 #[test]
-fn stream_names() {
+fn stream_names_are_validated() {
     for name in ["a", "A-b_c.9", &"x".repeat(32)] {
         assert!(is_stream_name(name), "{name}");
     }
@@ -295,14 +295,14 @@ fn stream_names() {
 }
 
 #[test]
-fn a_merge_patch_is_that_of_rfc_7396() {
+fn merge_patch_follows_rfc_7396() {
     let mut document = json!({"a": {"b": 1, "c": 2}, "d": [1]});
     merge(&mut document, &json!({"a": {"b": null, "e": {"f": null}}, "d": 3}));
     assert_eq!(document, json!({"a": {"c": 2, "e": {}}, "d": 3}));
 }
 
 #[tokio::test]
-async fn servers_of_one_log_have_the_same_streams_and_take_each_others_positions() {
+async fn servers_on_one_log_share_streams_and_positions() {
     let log = super::sessions::rows(3);
     let shared = || crate::StreamsConfig { is_shared: true, ..config() };
     let (one, other) = (Server::start(&log, shared()).await, Server::start(&log, shared()).await);
@@ -320,7 +320,7 @@ async fn servers_of_one_log_have_the_same_streams_and_take_each_others_positions
 }
 
 #[tokio::test]
-async fn the_address_can_be_edited_and_what_follows_from_the_stream_cannot() {
+async fn asyncapi_address_is_editable_but_derived_fields_are_not() {
     const PATH: &str = "/services/v2/stream/orders/yaml";
     let log = log();
     let server = Server::with_stream(&log, json!({})).await;

@@ -11,7 +11,7 @@ use super::sessions::{pos, rows};
 use super::trails::{TRAIL, row};
 
 #[tokio::test]
-async fn a_purged_position_is_gone_with_the_bounds_that_help() {
+async fn purged_position_is_rejected_with_the_retained_range() {
     let log = rows(6);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -77,7 +77,7 @@ async fn retention_that_runs_during_the_handshake_does_not_hide_the_bounds() {
 }
 
 #[tokio::test]
-async fn a_gap_that_is_passed_over_is_told() {
+async fn skipped_gap_is_reported() {
     let log = rows(4);
     let server = Server::with_stream(&log, json!({"qualityOfService": "atMostOnce"})).await;
     let mut client = server.connect("orders").await;
@@ -111,7 +111,7 @@ fn purge_below_a_connection(log: &MemoryLog) {
 }
 
 #[tokio::test]
-async fn a_purge_below_a_connection_ends_it_or_is_told() {
+async fn purge_of_unread_records_closes_the_connection_or_sends_a_gap() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     let mut strict = server.connect("orders").await;
@@ -127,7 +127,7 @@ async fn a_purge_below_a_connection_ends_it_or_is_told() {
 }
 
 #[tokio::test]
-async fn a_position_of_a_cut_or_remade_log_is_another_history() {
+async fn position_in_a_truncated_or_recreated_log_is_history_changed() {
     let log = rows(4);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -158,7 +158,7 @@ async fn a_position_of_a_cut_or_remade_log_is_another_history() {
 }
 
 #[tokio::test]
-async fn a_cut_below_a_connection_ends_it() {
+async fn truncation_of_sent_records_closes_the_connection() {
     let log = rows(3);
     let server = Server::with_stream(&log, json!({})).await;
     // Truncation is detected by the lower end offset or, if the log has grown again, by the epoch.
@@ -177,7 +177,7 @@ async fn a_cut_below_a_connection_ends_it() {
 }
 
 #[tokio::test]
-async fn a_topic_made_anew_below_a_connection_ends_it() {
+async fn recreated_topic_closes_the_connection() {
     let log = rows(3);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -190,7 +190,7 @@ async fn a_topic_made_anew_below_a_connection_ends_it() {
 }
 
 #[tokio::test]
-async fn a_position_ahead_of_the_log_is_held_and_then_refused() {
+async fn position_ahead_of_the_log_waits_and_then_is_rejected() {
     let log = rows(3);
     let mut config = config();
     config.limits.hold_ahead = Duration::from_secs(20);
@@ -230,7 +230,7 @@ async fn a_compacted_record_still_resumes() {
 }
 
 #[tokio::test]
-async fn positions_of_elsewhere_are_refused_by_their_own_codes() {
+async fn foreign_and_invalid_positions_get_specific_error_codes() {
     let log = rows(2);
     log.append("other", row(1));
     let server = Server::with_stream(&log, json!({})).await;

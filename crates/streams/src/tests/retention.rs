@@ -17,7 +17,7 @@ fn is_near(value: f64, wanted: f64) -> bool {
 }
 
 #[tokio::test]
-async fn lag_is_held_against_the_limit_that_comes_first() {
+async fn lag_is_measured_against_the_tighter_retention_limit() {
     let log = log();
     // Ten records of 100 bytes each, 10,000 seconds apart.
     for age in (1..=10).rev() {
@@ -43,7 +43,7 @@ async fn lag_is_held_against_the_limit_that_comes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_drain_rate_is_of_the_time_behind_alone() {
+async fn drain_rate_counts_only_the_time_spent_behind() {
     let mut progress = Progress::default();
     for (seconds, next, is_drained) in
         [(0, 0, true), (60, 100, false), (10, 600, false), (60, 601, true)]

@@ -37,7 +37,7 @@ fn shown(rules: &[(&str, Value)]) -> String {
 }
 
 #[test]
-fn what_is_included_and_not_excluded_is_shown() {
+fn included_and_not_excluded_records_are_delivered() {
     let (orders, others) = (json!({"objectNames": ["*.ORDERS"]}), json!({"objectNames": ["hr.*"]}));
     let types = |types: &[&str]| json!({"operationTypes": types});
     assert_eq!(shown(&[("include", others.clone())]), "");
@@ -54,7 +54,7 @@ fn what_is_included_and_not_excluded_is_shown() {
 }
 
 #[test]
-fn a_row_that_may_be_wanted_is_shown() {
+fn uncertain_match_is_delivered() {
     let open = json!({"columnValues": {"state": ["open"]}});
     assert_eq!(shown(&[("include", open.clone())]), "open pays blind gone truncate ddl");
     assert_eq!(shown(&[("exclude", open)]), "paid pays blind gone truncate ddl");
@@ -65,7 +65,7 @@ fn a_row_that_may_be_wanted_is_shown() {
 }
 
 #[test]
-fn a_rule_that_is_not_understood_is_refused_by_its_place() {
+fn invalid_rule_error_names_its_attribute_path() {
     for (filter, attribute) in [
         (json!({}), "objectNames"),
         (json!({"objectNames": "a"}), "objectNames"),
@@ -80,7 +80,7 @@ fn a_rule_that_is_not_understood_is_refused_by_its_place() {
 }
 
 #[tokio::test]
-async fn a_position_is_refused_under_other_rules() {
+async fn position_is_rejected_after_the_rules_change() {
     let server = Server::with_stream(&rows(1), json!({})).await;
     let first = server.connect("orders").await.data().await;
     let rules = json!({"rules": [{"action": "include", "filter": {"objectNames": ["*"]}}]});

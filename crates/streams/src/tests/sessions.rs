@@ -69,7 +69,7 @@ async fn a_new_version_of_a_table_is_described_again_and_waited_for() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_never_described_ends_the_connection_behind_what_was_whole() {
+async fn missing_table_description_closes_after_the_earlier_records() {
     let log = rows(1);
     log.append(TRAIL, record(&Hw { table_version: Some(9), ..hw(2, 0) }, &insert(2)));
     let server = Server::with_stream(&log, json!({})).await;
@@ -81,7 +81,7 @@ async fn a_table_that_is_never_described_ends_the_connection_behind_what_was_who
 }
 
 #[tokio::test]
-async fn earliest_now_and_every_position() {
+async fn connections_begin_at_earliest_now_or_any_position() {
     let log = rows(5);
     let server = Server::with_stream(&log, json!({})).await;
     let mut now = server.connect("orders?begin=now").await;
@@ -104,7 +104,7 @@ async fn earliest_now_and_every_position() {
 }
 
 #[tokio::test]
-async fn a_position_is_the_same_on_every_server_and_goes_on_after_a_restart() {
+async fn position_is_stable_and_resumes_after_a_restart() {
     let log = rows(3);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -146,7 +146,7 @@ async fn duplicates_are_suppressed_across_reconnects_unless_asked_for() {
 }
 
 #[tokio::test]
-async fn a_log_that_is_away_is_said_before_the_upgrade_and_ridden_out_after_it() {
+async fn log_outage_rejects_upgrades_and_is_retried_when_connected() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -170,7 +170,7 @@ async fn a_log_that_is_away_is_said_before_the_upgrade_and_ridden_out_after_it()
 }
 
 #[tokio::test]
-async fn a_changed_or_deleted_stream_tells_its_connections() {
+async fn changed_or_deleted_stream_closes_its_connections() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     let path = "/services/v2/stream/orders";
@@ -190,7 +190,7 @@ async fn a_changed_or_deleted_stream_tells_its_connections() {
 }
 
 #[tokio::test]
-async fn a_client_that_speaks_breaks_the_protocol() {
+async fn data_message_from_a_client_closes_the_connection() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -202,7 +202,7 @@ async fn a_client_that_speaks_breaks_the_protocol() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_none_ends_the_connection_behind_what_was_whole() {
+async fn undecodable_record_closes_after_the_earlier_records() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({})).await;
     log.append(TRAIL, record(&hw(2, 0), &envelope(r#""op":"x""#)));
@@ -214,7 +214,7 @@ async fn a_record_that_is_none_ends_the_connection_behind_what_was_whole() {
 }
 
 #[tokio::test]
-async fn connections_are_limited_and_given_back() {
+async fn connection_slots_are_limited_and_released() {
     let log = rows(1);
     let mut config = config();
     config.limits.sessions = 1;
@@ -232,7 +232,7 @@ async fn connections_are_limited_and_given_back() {
 }
 
 #[tokio::test]
-async fn the_status_says_who_is_connected_and_how_far() {
+async fn status_reports_connections_and_their_progress() {
     let log = rows(3);
     let server = Server::with_stream(&log, json!({})).await;
     let mut client = server.connect("orders").await;
@@ -262,7 +262,7 @@ pub(crate) fn large(id: u64, bytes: usize) -> highwater_kafka::ReadRecord {
 }
 
 #[tokio::test]
-async fn a_slow_client_gets_everything_while_the_server_holds_little() {
+async fn slow_client_gets_everything_with_bounded_server_buffering() {
     let log = log();
     const ROWS: u64 = 2_000;
     for id in 1..=ROWS {
@@ -322,7 +322,7 @@ async fn only_a_single_record_makes_a_message_larger_than_the_buffer() {
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_live_is_left() {
+async fn unresponsive_client_is_disconnected() {
     let log = rows(1);
     let server = Server::with_stream(&log, json!({"tcpKeepAliveTimeout": 1})).await;
     let mut client = server.connect("orders").await;

@@ -23,7 +23,7 @@ async fn shown(encoding: Value, rest: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_row_has_one_image_and_no_column_takes_the_place_of_metadata() {
+async fn row_model_has_one_image_and_columns_never_shadow_metadata() {
     let row = || json!({"model": "row"});
     assert_eq!(shown(row(), UPDATE).await, json!({"id": 1, "total": "12.50"}));
     let delete = r#""op":"d","before":{"id":1,"pos":7}"#;
@@ -31,14 +31,14 @@ async fn a_row_has_one_image_and_no_column_takes_the_place_of_metadata() {
 }
 
 #[tokio::test]
-async fn flattened_columns_have_the_names_of_their_images() {
+async fn flattened_columns_are_prefixed_with_their_image_name() {
     let flat = json!({"flatten": true, "flattenDelimiter": "_", "beforeImageName": "old"});
     let expected = json!({"old_id": 1, "old_total": "1.00", "after_id": 1, "after_total": "12.50"});
     assert_eq!(shown(flat, UPDATE).await, expected);
 }
 
 #[tokio::test]
-async fn further_metadata() {
+async fn optional_metadata_fields_can_be_enabled() {
     let on = json!({"primaryKeys": true, "catalog": "db", "schema": true, "table": true, "opTsMicroSecs": true});
     let expected = json!({
         "primary_keys": ["id"], "db": "shop", "schema": "public", "table": "orders", "op_ts_us": COMMIT,
@@ -48,7 +48,7 @@ async fn further_metadata() {
 }
 
 #[tokio::test]
-async fn what_is_cut_says_so_and_a_decimal_never_is() {
+async fn truncated_values_are_marked_and_decimals_are_never_truncated() {
     let update = r#""op":"u","before":{"note":"a\nc"},"after":{"total":"12.50","note":"Jörörg"}"#;
     let expected = json!({
         "before": {"note": "a\nc"},
@@ -61,7 +61,7 @@ async fn what_is_cut_says_so_and_a_decimal_never_is() {
 }
 
 #[tokio::test]
-async fn every_record_is_a_cloud_event_the_last_one_too() {
+async fn every_record_including_the_error_is_a_cloud_event() {
     let server = Server::with_stream(&rows(1), json!({"cloudEventFormat": true})).await;
     let mut client = server.connect("orders").await;
     server.status_once("orders", |status| status["sessions"][0]["last_sent_offset"] == "0").await;
@@ -88,7 +88,7 @@ fn the_contract_of_a_plain_stream_is_that_of_the_first_release() {
 }
 
 #[tokio::test]
-async fn a_column_that_makes_way_takes_the_name_of_no_other() {
+async fn prefixed_column_name_never_collides_with_another_column() {
     let row = json!({"model": "row", "flattenDelimiter": "_"});
     let insert = r#""op":"c","after":{"pos":1,"after_pos":2,"after_tax":3}"#;
     let expected = json!({"after_pos": 1, "after_after_pos": 2, "after_tax": 3});

@@ -26,7 +26,7 @@ async fn ids(server: &Server, time: &str) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn it_begins_with_the_first_record_that_was_committed_then_or_later() {
+async fn begins_at_the_first_record_committed_at_or_after_the_time() {
     // The rows are captured hours later, and the source's clock goes back after the fourth.
     let log = trail(&[(10, 9_000), (20, 9_000), (20, 9_001), (40, 9_001), (5, 9_002)]);
     let server = Server::with_stream(&log, json!({})).await;
@@ -51,7 +51,7 @@ async fn the_clock_of_a_source_may_be_ahead_by_the_slack() {
 }
 
 #[tokio::test]
-async fn repeats_of_what_lies_before_are_suppressed_and_positions_are_the_same() {
+async fn begin_at_a_time_suppresses_repeats_and_keeps_positions() {
     let log = trail(&[(10, 10), (20, 20)]);
     log.append(TRAIL, log.records(TRAIL).remove(0));
     let server = Server::with_stream(&log, json!({})).await;
@@ -59,7 +59,7 @@ async fn repeats_of_what_lies_before_are_suppressed_and_positions_are_the_same()
 }
 
 #[tokio::test]
-async fn a_time_that_retention_may_have_passed_is_refused_or_told_as_a_gap() {
+async fn time_before_the_retained_records_is_rejected_or_a_gap() {
     let log = trail(&[(20, 20), (20, 20), (30, 30)]);
     log.purge(TRAIL, 1);
     let server = Server::with_stream(&log, json!({})).await;

@@ -48,7 +48,7 @@ fn the_token_of_a_record_never_changes() {
 }
 
 #[test]
-fn a_token_of_elsewhere_is_told_apart() {
+fn token_of_another_stream_or_topic_gets_a_specific_error() {
     let token = sealer().seal(&place(), &dedup());
     let id = Uuid::from_u128(1);
     let open = |stream, topic, id| {
@@ -60,7 +60,7 @@ fn a_token_of_elsewhere_is_told_apart() {
 }
 
 #[test]
-fn a_flip_of_any_bit_is_damage() {
+fn any_flipped_bit_is_detected_as_damage() {
     let bytes = URL_SAFE_NO_PAD.decode(sealer().seal(&place(), &dedup())).unwrap();
     for at in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
@@ -71,7 +71,7 @@ fn a_flip_of_any_bit_is_damage() {
 }
 
 #[test]
-fn a_change_of_any_character_is_damage() {
+fn any_changed_character_is_detected_as_damage() {
     let token = sealer().seal(&place(), &dedup());
     for at in 0..token.len() {
         for other in ["A", "B", "_", "-", "9", "=", "%", "+", " ", "é"] {
@@ -85,7 +85,7 @@ fn a_change_of_any_character_is_damage() {
 }
 
 #[test]
-fn a_part_of_a_token_is_damage() {
+fn truncated_or_extended_token_is_detected_as_damage() {
     let token = sealer().seal(&place(), &dedup());
     for length in 0..token.len() {
         assert_eq!(sealer().open(&token[..length]), Err(TokenFault::Damaged), "{length}");
@@ -98,7 +98,7 @@ fn a_part_of_a_token_is_damage() {
 }
 
 #[test]
-fn a_token_passes_any_number_of_percent_encodings() {
+fn token_needs_no_percent_encoding() {
     let token = sealer().seal(&place(), &dedup());
     assert!(token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
 }
@@ -111,7 +111,7 @@ fn begin(value: &str) -> Result<Begin, &'static str> {
 }
 
 #[test]
-fn begin_takes_what_it_knows() {
+fn begin_accepts_only_well_formed_values() {
     let token = sealer().seal(&place(), &dedup());
     assert_eq!(begin("earliest"), Ok(Begin::Earliest));
     assert_eq!(begin("now"), Ok(Begin::Now));
@@ -151,7 +151,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn whatever_is_sealed_opens(
+    fn every_sealed_token_opens_to_its_input(
         offset in 0..i64::MAX,
         leader_epoch in any::<i32>(),
         contract in any::<[u8; 8]>(),
@@ -175,12 +175,12 @@ proptest! {
     }
 
     #[test]
-    fn no_text_is_taken_for_a_token(text in ".{0,300}") {
+    fn random_text_is_not_a_valid_token(text in ".{0,300}") {
         prop_assert_eq!(sealer().open(&text), Err(TokenFault::Damaged));
     }
 
     #[test]
-    fn no_bytes_are_taken_for_a_token(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_are_not_a_valid_token(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let token = URL_SAFE_NO_PAD.encode(bytes);
         prop_assert!(sealer().open(&token).is_err());
     }

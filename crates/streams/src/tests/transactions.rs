@@ -103,7 +103,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(40))]
 
     #[test]
-    fn indicators_ordinals_and_counts_close_whatever_is_left_out_and_wherever_a_client_resumes(
+    fn indicators_and_counts_are_consistent_under_filters_and_resumes(
         transactions in vec(vec(any::<bool>(), 1..6), 1..6),
         turns in vec((0..7_usize, 0..4_usize), 0..6),
     ) {
@@ -113,7 +113,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn nothing_of_a_transaction_comes_before_its_end_is_in_the_log() {
+async fn whole_transaction_is_sent_only_once_its_end_is_in_the_log() {
     let (log, records) = (log(), transaction(0, 2, &[true; 3]));
     append(&log, &[row(1)]);
     append(&log, &records[..2]);
@@ -131,7 +131,7 @@ async fn nothing_of_a_transaction_comes_before_its_end_is_in_the_log() {
 }
 
 #[tokio::test]
-async fn a_transaction_without_its_beginning_says_so() {
+async fn transaction_without_its_beginning_is_marked_headless() {
     let (log, records) = (log(), transaction(0, 1, &[true, false, true, true]));
     append(&log, &records[..1]);
     let server = server(&log, LONG).await;
@@ -144,7 +144,7 @@ async fn a_transaction_without_its_beginning_says_so() {
 }
 
 #[tokio::test]
-async fn a_transaction_without_its_end_says_so() {
+async fn transaction_without_its_end_is_marked_unfinished() {
     let (log, records) = (log(), transaction(0, 1, &[true; 2]));
     append(&log, &records[..1]);
     let impatient = server(&log, Duration::from_millis(20)).await;
@@ -168,7 +168,7 @@ async fn a_transaction_without_its_end_says_so() {
 }
 
 #[tokio::test]
-async fn an_end_that_comes_late_and_is_left_out_is_told_and_no_heartbeat_stands_before_it() {
+async fn late_filtered_end_sends_a_commit_and_no_earlier_position() {
     let (log, records) = (log(), transaction(0, 1, &[true, false]));
     append(&log, &records[..1]);
     let server = server(&log, Duration::from_millis(20)).await;
@@ -196,7 +196,7 @@ async fn a_transaction_whose_end_was_purged_has_no_commit() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_another_generation_cut_keeps_no_position_from_heartbeats() {
+async fn transaction_cut_by_a_new_generation_does_not_block_heartbeat_pos() {
     let log = log();
     append(&log, &transaction(1, 1, &[false; 2])[..1]);
     let again = Hw { generation: Generation::from_bits(8), count: Some(1), ..hw(2, 0) };
@@ -211,8 +211,7 @@ async fn a_transaction_that_another_generation_cut_keeps_no_position_from_heartb
 }
 
 #[tokio::test]
-async fn who_begins_inside_of_a_transaction_gets_no_position_from_what_stands_between_its_records()
-{
+async fn heartbeat_has_no_position_when_begun_inside_a_transaction() {
     let (log, first, other) = (log(), transaction(0, 1, &[true]), transaction(1, 1, &[true]));
     append(&log, &[&first, &transaction(0, 2, &[true; 3])[..2], &first].concat());
     let server = server(&log, LONG).await;

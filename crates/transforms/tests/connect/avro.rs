@@ -95,7 +95,7 @@ fn written() -> Vec<SchemaAndValue> {
 }
 
 #[test]
-fn values_become_the_avro_that_connect_makes_of_them() {
+fn avro_output_matches_connect() {
     let mut told = Vec::new();
     for SchemaAndValue { schema, value } in written() {
         let on = SchemaAndValue { schema: schema.clone(), value: value.clone() };
@@ -137,7 +137,7 @@ fn read(schema: &str, bytes: &[u8]) -> Option<String> {
 }
 
 #[test]
-fn avro_that_others_write_is_read_as_connect_reads_it() {
+fn foreign_avro_is_decoded_as_in_connect() {
     let mut told = Vec::new();
     for line in include_str!("avro.txt").lines() {
         let (bytes, schema) = line.split_once(' ').unwrap();
@@ -149,7 +149,7 @@ fn avro_that_others_write_is_read_as_connect_reads_it() {
 }
 
 #[test]
-fn what_connect_changes_silently_is_refused() {
+fn avro_that_connect_silently_alters_is_rejected() {
     let numbers = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x03];
     for (schema, bytes) in [
         ("\"long\"", &numbers[..]),
@@ -164,7 +164,7 @@ fn what_connect_changes_silently_is_refused() {
 }
 
 #[test]
-fn what_would_not_end_is_refused() {
+fn recursive_and_oversized_avro_is_rejected() {
     for schema in [
         r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]}]}"#.to_owned(),
         // Each record contains the previous one twice, so the schema expands to 2^40 nodes.

@@ -194,7 +194,7 @@ fn without_schema() -> Vec<SchemaAndValue> {
 }
 
 #[test]
-fn values_become_the_bytes_that_connect_makes_of_them() {
+fn serialized_bytes_match_connect() {
     let json: [Options<'_>; 5] = [
         &[],
         &[("schemas.enable", "false")],
@@ -220,7 +220,7 @@ fn values_become_the_bytes_that_connect_makes_of_them() {
 }
 
 #[test]
-fn bytes_become_the_values_that_connect_makes_of_them() {
+fn deserialized_values_match_connect() {
     let mut found = Vec::new();
     for value in with_schema() {
         for options in [&[][..], &[("decimal.format", "NUMERIC")]] {
@@ -241,7 +241,7 @@ fn bytes_become_the_values_that_connect_makes_of_them() {
 }
 
 #[test]
-fn json_that_people_write_is_read_as_connect_reads_it() {
+fn handwritten_json_is_read_as_in_connect() {
     let plain: &[&str] = &[
         "null",
         "true",
@@ -290,7 +290,7 @@ fn json_that_people_write_is_read_as_connect_reads_it() {
 }
 
 #[test]
-fn the_number_converters_read_what_connect_reads() {
+fn number_converters_read_as_in_connect() {
     let inputs: [&[u8]; 9] = [
         b"",
         b"\0",
@@ -324,7 +324,7 @@ fn headers_are_inferred_as_connect_infers_them() {
 
 /// The headers are built, with a fixed seed, from the tokens that type inference looks for.
 #[test]
-fn headers_made_at_random_are_inferred_as_connect_infers_them() {
+fn random_headers_are_inferred_as_in_connect() {
     let words = [
         "[",
         "]",
@@ -363,7 +363,7 @@ fn headers_made_at_random_are_inferred_as_connect_infers_them() {
 }
 
 #[test]
-fn what_connect_changes_silently_is_refused() {
+fn input_that_connect_silently_alters_is_rejected() {
     let enveloped = |schema: &str, payload: &str| {
         format!(r#"{{"schema":{{"type":"{schema}"}},"payload":{payload}}}"#)
     };
@@ -394,7 +394,7 @@ fn what_connect_changes_silently_is_refused() {
 }
 
 #[test]
-fn an_unknown_class_or_a_wrong_option_is_refused() {
+fn unknown_class_or_invalid_option_is_rejected() {
     for (class, key, value) in [
         (JSON, "schemas.enable", "perhaps"),
         (JSON, "schemas.cache.size", "many"),

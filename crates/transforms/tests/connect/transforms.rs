@@ -80,7 +80,7 @@ fn none(told: Vec<String>) {
 }
 
 #[test]
-fn records_become_what_connect_makes_of_them() {
+fn transformed_records_match_connect() {
     let records = all();
     let mut told = Vec::new();
     let mut asked = 0;
@@ -95,7 +95,7 @@ fn records_become_what_connect_makes_of_them() {
 }
 
 #[test]
-fn configurations_that_connect_refuses_are_refused() {
+fn configurations_that_connect_rejects_are_rejected() {
     for (class, config) in cases(PACKAGE, include_str!("refused.txt")) {
         // Connect reports some of these only as an illegal argument, so any error counts.
         let theirs = ask("transform", &class, &borrowed(&config), &to_json(&all()[1]));
@@ -108,7 +108,7 @@ fn configurations_that_connect_refuses_are_refused() {
 /// Covers numbers outside the range of the target type, and dates that do not strictly match their
 /// format.
 #[test]
-fn what_connect_changes_silently_is_refused() {
+fn values_that_connect_silently_alters_are_rejected() {
     let record = |value: Value| Record {
         value: SchemaAndValue::schemaless(value),
         ..Record::new("shop.orders")
@@ -138,7 +138,7 @@ fn what_connect_changes_silently_is_refused() {
 }
 
 #[test]
-fn predicates_hold_where_those_of_connect_hold() {
+fn predicates_match_connect() {
     let mut records = all();
     records.push(Record::new("shop.orders2"));
     records.push(Record::new("x"));

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn each_override_is_honoured_or_without_effect_or_refused() {
+    fn each_override_is_honoured_ignored_or_rejected() {
         let all = properties(&[
             ("producer.override.acks", "1"),
             ("producer.override.linger.ms", "50"),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_anyway_is_not_said_to_have_no_effect() {
+    fn override_that_matches_the_behaviour_is_not_reported() {
         let met = properties(&[
             ("producer.override.acks", "all"),
             ("producer.override.enable.idempotence", "true"),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumers_settings_have_no_effect_on_a_source_and_are_refused_all_the_same() {
+    fn source_ignores_consumer_overrides_but_rejects_forbidden_ones() {
         let keys = worker_keys();
         let group = properties(&[("consumer.override.group.id", "g")]);
         assert_eq!(without_effect(&group, &keys)[0].reason, "a source has no consumer");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_have_no_effect_on_a_source_and_count_on_a_sink() {
+    fn dead_letter_keys_apply_to_sinks_and_not_to_sources() {
         let dead = properties(&[("errors.deadletterqueue.topic.name", "dead")]);
         assert_eq!(
             without_effect(&dead, &worker_keys())[0].reason,
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_setting_is_refused_with_the_nearest() {
+    fn misspelt_override_is_rejected_with_a_suggestion() {
         let keys = keys_of_sinks();
         let message = |key| refused(key, "x", &keys).unwrap();
         assert_eq!(
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_is_a_secret_and_so_is_what_may_be_one() {
+    fn credentials_and_unknown_overrides_are_secret() {
         for key in [
             "producer.override.sasl.jaas.config",
             "admin.override.ssl.key.pasword",

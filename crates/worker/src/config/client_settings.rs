@@ -309,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_setting_has_one_place() {
+    fn each_setting_is_in_exactly_one_group() {
         for client in Client::ALL {
             let own = || CLIENT_SETTINGS.iter().filter(|group| group.clients.contains(&client));
             for name in own().flat_map(|group| group.names) {

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn options_of_another_converter_or_without_one_are_idle() {
+    fn options_of_a_different_or_unset_converter_have_no_effect() {
         let (schemas, size) =
             ("value.converter.schemas.enable", "value.converter.schemas.cache.size");
         assert_eq!(idle_keys(&[(schemas, "false")]), [schemas]);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_failure_has_its_verdict() {
+    fn decision_depends_on_stage_error_and_tolerance() {
         let (none, all) = (tolerance(false, Some(SECOND)), tolerance(true, Some(SECOND)));
         let again = Verdict::Again(Duration::from_millis(300));
         for (stage, error, failing_for, with_none, with_all) in [
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_time_out_a_passing_error_is_tried_for_ever() {
+    fn transient_error_is_retried_forever_without_a_timeout() {
         let verdict =
             tolerance(true, None).judge(Stage::TaskPut, &passing(), 99, 9999 * SECOND, 0.5);
         assert!(matches!(verdict, Verdict::Again(_)));

@@ -141,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_without_a_stored_secret_is_refused() {
+    fn mask_without_a_stored_secret_is_rejected() {
         let mut given = properties(&[("database.password", MASK)]);
         let problems = unmask(None, &mut given, None).unwrap_err();
         assert_eq!(problems[0].key, "database.password");
     }
 
     #[test]
-    fn a_reference_is_shown_and_no_literal() {
+    fn references_are_shown_and_literal_secrets_are_masked() {
         let stored = properties(&[
             ("database.password", "${env:PGPASSWORD}"),
             ("api.token", "${vault:a:b}"),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_secret_is_not_shown_wherever_it_stands() {
+    fn possible_secrets_are_masked_under_any_prefix() {
         for key in [
             "consumer.override.sasl.jaas.config",
             "producer.override.sasl.jas.config",

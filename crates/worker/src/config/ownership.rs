@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_claimed_is_compared_by_what_it_is() {
+    fn claims_are_compared_by_resource_not_by_key() {
         let claim = |key, what: &str| vec![Claim { key, what: what.to_owned() }];
         let (x, y) = (claim("slot", "x at db"), claim("slot", "y at db"));
         let others = || [("a", x.as_slice()), ("b", y.as_slice())].into_iter();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_topic_can_be_called_is_nobodys() {
+    fn invalid_topic_names_are_rejected() {
         assert_eq!(impossible(&topics("shop")), None);
         assert!(impossible(&topics("not a topic")).unwrap().contains("\"not a topic\""));
         // The trail's name fits the length limit, but the schema topic's name does not.
@@ -189,14 +189,14 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_own_topics_are_nobodys_trail() {
+    fn trail_cannot_use_the_reserved_prefix() {
         assert_eq!(internal(&topics("highwater.configs")), Some("highwater.configs"));
         assert_eq!(internal(&topics("highwater")), Some("highwater.schema"));
         assert_eq!(internal(&topics("highwaters")), None);
     }
 
     #[test]
-    fn a_second_owner_of_a_topic_is_found_by_name() {
+    fn topic_conflict_names_the_owning_connector() {
         let (shop, crm) = (topics("shop"), topics("crm"));
         let others = || [("a", &shop), ("b", &crm)].into_iter();
         assert_eq!(owner(&topics("crm"), others()), Some(("b", "crm".to_owned())));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_of_tables_are_owned_by_their_prefix() {
+    fn per_table_topics_are_owned_by_prefix() {
         let tables = |prefix: &str| Topics {
             routing: Routing::Tables(prefix.to_owned()),
             schema: Some(format!("{prefix}.schema")),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_without_an_owner_is_shared_but_no_trail_is_written_by_others() {
+    fn shared_topics_allow_several_writers_but_trails_do_not() {
         let topic = |name: &str| Topics {
             routing: Routing::Shared(vec![name.to_owned()]),
             schema: None,
@@ -246,14 +246,14 @@ mod tests {
     }
 
     #[test]
-    fn a_trail_that_is_anothers_schema_topic_is_taken_too() {
+    fn trail_conflicts_with_another_connectors_schema_topic() {
         let shop = topics("shop");
         let found = owner(&topics("shop.schema"), [("a", &shop)].into_iter());
         assert_eq!(found, Some(("a", "shop.schema".to_owned())));
     }
 
     #[test]
-    fn offsets_do_not_go_where_records_or_the_servers_own_state_are() {
+    fn offsets_topic_cannot_be_a_record_topic_or_internal() {
         let trail = Routing::Trail("shop".to_owned());
         let tables = Routing::Tables("shop".to_owned());
         let refused = |routing: &Routing, named| {

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_that_is_not_here_is_wrong_about_its_class_too() {
+    fn unavailable_version_is_also_reported_under_the_class_key() {
         let wrong = |key: &str| {
             let properties = [(key.to_owned(), "9".to_owned())].into();
             let found: Vec<_> =
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_version_and_none_are_right() {
+    fn current_or_empty_version_is_accepted() {
         for version in ["", VERSION] {
             let key = "value.converter.plugin.version".to_owned();
             assert_eq!(of_parts(&[(key, version.to_owned())].into()), []);

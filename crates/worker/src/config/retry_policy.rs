@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn it_gives_up_after_its_time() {
+    fn retries_end_after_the_timeout() {
         let retry = RetryPolicy { cap: SECOND, give_up_after: Some(10 * SECOND) };
         assert!(retry.delay(3, 9 * SECOND, 0.5).is_some());
         assert_eq!(retry.delay(3, 10 * SECOND, 0.5), None);

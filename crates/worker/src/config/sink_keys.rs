@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_count_and_a_static_member_bears_its_task() {
+    fn overrides_apply_and_instance_id_includes_the_task_id() {
         let settings = read(&[
             (TOPICS_REGEX, "shop\\..*"),
             (GROUP, "g"),
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_its_key() {
+    fn invalid_setting_is_rejected_under_its_key() {
         for (pairs, key) in [
             (&[][..], TOPICS),
             (&[(TOPICS, "a"), (TOPICS_REGEX, "b")], TOPICS),

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_connector_says_of_sending_is_as_the_writers_have_it() {
+    fn default_producer_settings_match_the_writers_defaults() {
         let (own, writer) = (read(&[]).unwrap().sending, WriterSettings::new("127.0.0.1:9092"));
         let rest = Sending::up_to(own.max_record_bytes);
         for sending in [own, rest] {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_has_one_task_unless_more_are_asked_for_within_a_bound() {
+    fn tasks_max_defaults_to_one_and_is_bounded() {
         assert_eq!(read(&[]).unwrap().tasks_max, 1);
         assert_eq!(read(&[("tasks.max", "7")]).unwrap().tasks_max, 7);
         for wrong in ["0", "1001", "many"] {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_are_the_workers_to_enable_and_end_where_the_connector_says() {
+    fn worker_enables_transactions_and_connector_sets_the_boundary() {
         let delivery = |support, pairs: &[(&str, &str)]| {
             let mut worker = WorkerConfig::new("127.0.0.1:9092", "w");
             worker.exactly_once = support;

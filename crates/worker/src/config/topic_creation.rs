@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_is_said_age_counts_from_the_append() {
+    fn topics_default_to_log_append_time() {
         let creation = read(&[]).unwrap();
         let made = creation.of("t").unwrap();
         assert_eq!((made.partitions, made.replication), (1, -1));
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_group_that_fits_makes_the_topic_and_the_default_what_is_left() {
+    fn first_matching_group_applies_and_default_is_the_fallback() {
         let creation = read(&[
             (GROUPS, "audit, wide"),
             ("topic.creation.default.partitions", "3"),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn the_group_of_the_longest_name_has_a_key_with_a_dot() {
+    fn key_belongs_to_the_longest_matching_group_name() {
         let creation = read(&[
             (GROUPS, "a,a.b"),
             ("topic.creation.a.include", "x"),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_is_named_by_its_key() {
+    fn each_error_is_reported_under_its_key() {
         let fault = |pairs: &[(&str, &str)], keys: &[&str]| {
             assert_eq!(keys_at_fault(pairs), keys, "{pairs:?}");
         };

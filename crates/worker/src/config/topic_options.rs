@@ -64,14 +64,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_setting_of_our_own_log_is_one() {
+    fn every_topic_setting_of_the_embedded_log_is_known() {
         for setting in highwater_log::TOPIC_SETTINGS {
             assert_eq!(misspelt(setting.name, &[]), None, "{}", setting.name);
         }
     }
 
     #[test]
-    fn what_another_broker_may_know_is_left_to_it() {
+    fn unknown_settings_are_left_to_the_broker() {
         for name in
             ["confluent.placement.constraints", "errors.deadletterqueue.group.enable", "colour"]
         {
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_one_is_named_with_the_nearest() {
+    fn misspelt_setting_is_reported_with_a_suggestion() {
         let said = |name| misspelt(name, &["partitions"]).unwrap();
         assert!(said("partitons").ends_with("did you mean partitions?"));
         assert!(said("retention.mss").ends_with("did you mean retention.ms?"));

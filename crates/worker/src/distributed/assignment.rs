@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_round_gives_everything_away() {
+    fn first_round_assigns_all_work() {
         let wanted = work(&[("a", 4), ("b", 2)]);
         let said = assign(&wanted, &members(&["x", "y"]));
         assert!(is_finished(&wanted, &said));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_hands_ends_first() {
+    fn moved_work_is_revoked_before_it_is_reassigned() {
         let wanted = work(&[("a", 4)]);
         let mut running = assign(&wanted, &members(&["x"]));
         running.insert("y".to_owned(), BTreeSet::new());
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_run_at_once_ends_with_both() {
+    fn work_running_on_two_members_is_revoked_from_both() {
         let wanted = work(&[("a", 1)]);
         let running = [("x", wanted.clone()), ("y", wanted.clone())];
         let running = running.map(|(name, works)| (name.to_owned(), works)).into();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_no_more_ends() {
+    fn work_that_is_no_longer_wanted_is_revoked() {
         let mut running = members(&["x"]);
         running.insert("x".to_owned(), work(&[("a", 2), ("b", 1)]));
         let said = assign(&work(&[("b", 1)]), &running);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_there_is_no_fault() {
+    fn empty_group_gets_an_empty_assignment() {
         assert_eq!(assign(&work(&[("a", 1)]), &Shares::new()), Shares::new());
     }
 
@@ -224,7 +224,7 @@ mod tests {
         /// From any starting state, the assignment soon becomes complete, balanced and stable, with
         /// one owner for each unit of work.
         #[test]
-        fn all_settles(
+        fn assignment_converges_to_a_stable_balance(
             connectors in prop::collection::vec(0_u32..6, 0..5),
             owners in prop::collection::vec(prop::collection::vec(any::<bool>(), 40), 1..5),
         ) {

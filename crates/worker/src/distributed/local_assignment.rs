@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_the_group_is_known_where_its_leader_says_so() {
+    fn group_members_are_known_only_if_the_leader_reports_them() {
         let peer = Peer { id: "a:1".to_owned(), url: "https://a:1".to_owned() };
         let told = assignment(vec![peer], BTreeSet::new());
         assert_eq!(told.whereabouts("a:1"), Whereabouts::At("https://a:1".to_owned()));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_portion_is_what_was_given_of_one_connector() {
+    fn portion_is_the_assigned_part_of_one_connector() {
         let works =
             [Work::Connector("a".into()), Work::Task("a".into(), 1), Work::Task("b".into(), 0)];
         let assignment = assignment(Vec::new(), works.into());

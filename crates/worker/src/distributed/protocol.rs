@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_stays() {
+    fn wire_format_is_stable() {
         let has = [Work::Connector("shop".into()), Work::Task("shop".into(), 2)].into();
         let text = encode(&Claim { worker: peer(), has });
         let expected = r#"{"worker":{"id":"a:8083","url":"http://a:8083"},"has":{"connectors":["shop"],"tasks":{"shop":[2]}}}"#;
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_let_pass_and_what_is_missing_is_refused() {
+    fn unknown_fields_are_ignored_and_missing_fields_are_rejected() {
         let later =
             r#"{"leader":{"id":"a","url":"u","zone":"x"},"has":{"tasks":{"s":[1]}},"more":1}"#;
         let share: Share = decode(later.as_bytes()).unwrap();
@@ -141,7 +141,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn it_is_read_back(names in prop::collection::btree_map(".{0,8}", prop::collection::btree_set(any::<u32>(), 0..4), 0..5)) {
+        fn assignment_round_trips(names in prop::collection::btree_map(".{0,8}", prop::collection::btree_set(any::<u32>(), 0..4), 0..5)) {
             let has: BTreeSet<Work> = names
                 .iter()
                 .flat_map(|(name, ids)| {

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_source_is_said_once() {
+    fn unreachable_source_is_reported_once() {
         let finding = |severity, code: &'static str| Finding::new(severity, code, "", "", "");
         let said = vec![
             finding(Severity::Warning, "PG_CONNECTION"),
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_two_tasks_is_said_once_and_what_stops_one_is_not_lost() {
+    fn task_errors_are_reported_once_per_code() {
         let error = |code| ConnectorError::stop(code, ErrorKind::Data, "a row is odd", "mend it");
         let failed = |code| part(State::Failed, Some(error(code)));
         let tasks = vec![failed("X_1"), part(State::Running, None), failed("X_1"), failed("X_2")];
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_parts_of_others_is_said_once_a_worker_and_what_is_wanted_once_of_all() {
+    fn errors_are_reported_once_per_worker_and_a_stop_once_in_total() {
         let mut parts = Parts::default();
         for (worker, code) in [
             ("", "X_1"),
@@ -388,12 +388,12 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_that_runs_is_no_finding() {
+    fn running_connector_has_no_findings() {
         assert_eq!(found(Some(State::Running), None), None);
     }
 
     #[test]
-    fn one_that_does_not_run_is_found_with_its_reason() {
+    fn connector_that_is_not_running_is_reported_with_the_reason() {
         let error = ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it");
         let failed = found(Some(State::Failed), Some(error.clone())).unwrap();
         assert_eq!((&*failed.code, failed.severity), ("X_1", Severity::Error));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_sink_nothing_is_said_of_a_source() {
+    fn sink_findings_do_not_mention_a_source() {
         let stopped = part(State::Stopped, None);
         let error = ConnectorError::again("X_1", ErrorKind::Data, "the shelf is away");
         let retried = part(State::Restarting, Some(error));
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_a_warning_with_both_edges() {
+    fn offset_reset_is_a_warning_with_both_offsets() {
         assert_eq!(moved(&BTreeMap::new()), None);
         let at = jiff::Timestamp::UNIX_EPOCH;
         let orders = |partition| TopicPartition::new("orders", partition);
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_change_nothing_are_one_note() {
+    fn keys_without_effect_are_reported_in_one_note() {
         assert_eq!(of_keys(&[]), None);
         let key = |key: &str| WithoutEffect { key: key.to_owned(), reason: "it is so" };
         let note = of_keys(&[key("producer.override.acks"), key("admin.override.client.id")]);
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn many_silent_sources_are_one_wait() {
+    async fn unresponsive_sources_are_checked_concurrently() {
         let began = tokio::time::Instant::now();
         let look = async |place: usize| {
             // The first ones answer last.

@@ -357,14 +357,14 @@ mod tests {
     ];
 
     #[test]
-    fn a_topic_as_it_should_be_is_no_finding() {
+    fn well_configured_topic_has_no_findings() {
         for purpose in [Use::Configs, Use::State, Use::Records] {
             assert_eq!(codes(purpose, vec![partition(0, Some(1), 3, 3)], &GOOD), [""; 0]);
         }
     }
 
     #[test]
-    fn each_fault_of_a_topic_has_its_code() {
+    fn each_topic_problem_has_its_own_code() {
         let one = |replicas, in_sync| vec![partition(0, Some(1), replicas, in_sync)];
         let with = |key: &'static str, value: &'static str| {
             GOOD.map(|(known, good)| (known, if known == key { value } else { good }))
@@ -394,14 +394,14 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_gone_is_an_error_unless_it_is_made_with_its_first_record() {
+    fn missing_topic_is_an_error_unless_it_holds_records() {
         let code = |purpose| of_topic("t", purpose, None).pop().map(|it| (it.code, it.severity));
         assert_eq!(code(Use::Configs), Some(("KAFKA_TOPIC_GONE".into(), Severity::Error)));
         assert_eq!(code(Use::Records), None);
     }
 
     #[test]
-    fn a_clock_is_told_when_it_is_off_by_more_than_an_acknowledgement_takes() {
+    fn clock_skew_is_reported_only_beyond_the_limits() {
         let now = 1_000_000_000;
         for (appended, heard, off) in [
             (now, Some(now), None),
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_with_less_than_a_tenth_free_is_told() {
+    fn volume_with_less_than_ten_percent_free_is_reported() {
         let found = |total, free| {
             let volume =
                 Volume { broker: "a:9092".to_owned(), folder: "/kafka".to_owned(), total, free };

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_behind_the_stop_says_how_to_go_on() {
+    fn error_after_the_stop_says_how_to_resume() {
         let refused = ConnectorError::stop("X", ErrorKind::Position, "gone", "restore");
         for refusal in [Refusal::Connector(refused), Refusal::NotStopped("shop".to_owned())] {
             let said = after_stop("shop", refusal).message();

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_awaited_for_longer_than_its_drain_as_far_as_a_request_may_take() {
+    fn stop_timeout_exceeds_the_drain_timeout_up_to_a_limit() {
         let bound = |seconds| end_bound(Duration::from_secs(seconds)).as_secs();
         assert_eq!([5, 30, 600].map(bound), [15, 40, 50]);
     }

@@ -155,7 +155,7 @@ mod tests {
     use crate::status::StoredStatus;
 
     #[test]
-    fn tasks_of_others_are_counted_by_what_their_workers_say_while_these_are_there() {
+    fn remote_tasks_are_counted_only_while_their_worker_is_in_the_group() {
         let part = |state, worker| RemoteStatus {
             said: StoredStatus {
                 state,

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_is_not_there_is_named() {
+    fn error_names_the_missing_topic_or_partition() {
         let topic = |name: &str, partitions| TopicDescription {
             name: name.to_owned(),
             id: Default::default(),
@@ -278,14 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_read_back_as_it_is_shown() {
+    fn reported_offset_can_be_parsed_back() {
         let at = TopicPartition::new("lines", 3);
         let StoredOffset { partition, offset, .. } = stored(&at, 7);
         assert_eq!(wish(&Wanted { partition, offset }).unwrap(), (at, Some(7)));
     }
 
     #[test]
-    fn numbers_may_stand_as_text_and_null_resets() {
+    fn numbers_may_be_strings_and_null_resets() {
         let at = || TopicPartition::new("lines", 3);
         let partition = json!({ "kafka_topic": "lines", "kafka_partition": "3" });
         let read_back = read(partition.clone(), json!({ "kafka_offset": "7" })).unwrap();
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_by_its_field() {
+    fn invalid_entry_is_rejected_with_its_field_name() {
         let good = json!({ "kafka_topic": "lines", "kafka_partition": 3 });
         for (partition, offset, named) in [
             (json!({}), Value::Null, TOPIC),

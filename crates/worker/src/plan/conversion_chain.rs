@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_word_the_workers_converters_count_with_their_own_options() {
+    async fn workers_converters_apply_by_default_with_their_own_options() {
         // As in Kafka Connect, converter options are ignored unless the connector names the
         // converter class.
         let conversion = conversion(&[("value.converter.schemas.enable", "false")]).unwrap();
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_by_its_key() {
+    fn each_problem_is_reported_under_its_key() {
         for (pairs, key) in [
             (&[("key.converter", "no.Such")][..], "key.converter"),
             (

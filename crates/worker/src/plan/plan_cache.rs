@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_planned_of_an_earlier_configuration_is_not_put_over_the_later_ones() {
+    fn older_revision_does_not_replace_a_newer_plan() {
         let plans = PlanCache::default();
         let first = |plans: &PlanCache| plans.get("a").err().unwrap()[0].key.clone();
         plans.set("a", 2, wrong("new"), Division::Own);

@@ -370,7 +370,7 @@ mod tests {
     use crate::test_support::properties;
 
     #[test]
-    fn a_stored_task_has_the_class_beside_its_connectors() {
+    fn stored_task_has_a_class_derived_from_its_connector() {
         let stored =
             with_task_class(properties(&[("file", "a")]), &["org.example.FileConnector", "File"]);
         assert_eq!(stored["task.class"], "org.example.FileTask");

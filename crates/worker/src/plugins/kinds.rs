@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_class_has_keys_and_stands_once_in_a_kind() {
+    fn each_class_has_keys_and_is_listed_once_per_kind() {
         let all = all();
         for plugin in &all {
             let has_keys = keys_of_transform(&plugin.class).is_some()
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_is_meant_by_its_last_part_too() {
+    fn class_is_resolved_by_its_simple_name() {
         let classes = classes("header_converter");
         let full = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
         for name in [full, "SimpleHeaderConverter", "SimpleHeader"] {

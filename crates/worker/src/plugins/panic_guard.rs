@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_is_an_error_with_its_words() {
+    async fn panic_becomes_an_error_with_its_message() {
         assert_eq!(caught(|| 7), Ok(7));
         let said = caught(|| -> u8 { panic!("no {}", "luck") }).unwrap_err();
         assert_eq!(said, "panicked: no luck");

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transform_has_a_group_of_its_own_with_what_must_be_given_first() {
+    fn transform_has_its_own_group_with_required_keys_first() {
         let class = "org.apache.kafka.connect.transforms.Cast$Value";
         let keys = links(&[("transforms", "a, a"), ("transforms.a.type", class)]);
         let names: Vec<_> = keys.iter().map(|(name, _)| name.as_str()).collect();
@@ -249,14 +249,14 @@ mod tests {
     }
 
     #[test]
-    fn a_class_that_is_none_has_no_options() {
+    fn unknown_class_has_no_options() {
         let keys = links(&[("transforms", "a"), ("transforms.a.type", "Nope")]);
         assert_eq!(keys.len(), 2);
         assert_eq!(keys[1].1["default_value"], serde_json::Value::Null);
     }
 
     #[test]
-    fn a_converter_that_is_named_brings_its_keys() {
+    fn configured_converter_adds_its_keys() {
         let given: Properties = [("key.converter".to_owned(), "StringConverter".to_owned())].into();
         let place = ConverterPlace {
             at: "key.converter",

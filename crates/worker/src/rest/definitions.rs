@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_worker_have_connects_place_and_those_of_connectors_none() {
+    fn only_worker_keys_have_kafka_connects_display_properties() {
         let known = number("tasks.max", 10).definition();
         assert_eq!((&known["group"], &known["order_in_group"]), (&json!("Common"), &json!(4)));
         assert_eq!(
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_has_its_errors_and_what_is_no_number_no_value() {
+    fn invalid_number_has_errors_and_no_value() {
         let given = Properties::from([("tasks.max".to_owned(), "x".to_owned())]);
         let problem = Problem { key: "tasks.max".to_owned(), message: "is odd".to_owned() };
         let value = number("tasks.max", 10).value(&given, &[problem]);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_shown_as_it_is_read() {
+    fn values_are_normalized_for_their_type() {
         let shown =
             |name, key_type, text| Described::of_connector(&key(name, key_type)).shown(text);
         let read = |text: &str| Some(text.to_owned());

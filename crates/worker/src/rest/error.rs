@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_has_the_parts_of_an_error() {
+    fn every_error_has_code_what_kept_and_do() {
         let text = || "it is so".to_owned();
         let error = highwater_connector::ConnectorError::stop(
             "X_1",
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_reads_is_not_told_of_a_change() {
+    fn read_failure_does_not_report_an_unknown_outcome() {
         let away = || KafkaError::Unreachable {
             bootstrap: "kafka:9092".to_owned(),
             detail: "connection refused".to_owned(),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_connector_is_not_called_one_and_all_levels_are_named() {
+    fn logger_errors_have_their_own_code_and_list_all_levels() {
         let logger = Refusal::Unknown(Thing::Logger, String::new()).parts();
         assert_eq!(logger["code"], "LOGGER_NOT_FOUND");
         let level = Refusal::Unknown(Thing::LogLevel, String::new()).parts();

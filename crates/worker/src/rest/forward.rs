@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_brought_on_twice_at_most() {
+    fn request_is_forwarded_at_most_twice() {
         let next = |path: &str| next_query(&path.parse().unwrap());
         assert_eq!(next("/connectors").unwrap(), "forward=true");
         assert_eq!(next("/c?a=1&forward=true&b=2").unwrap(), "a=1&b=2&forward=false");

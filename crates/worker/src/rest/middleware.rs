@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slash_at_the_end_goes_and_the_query_stays() {
+    fn trailing_slash_is_removed_and_the_query_is_kept() {
         let shorter = |text: &str| shorter(&text.parse().unwrap()).map(|uri| uri.to_string());
         assert_eq!(shorter("/connectors/?expand=info").unwrap(), "/connectors?expand=info");
         assert_eq!(shorter("/connectors"), None);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_taken_where_a_range_has_it() {
+    fn json_is_acceptable_if_a_media_range_includes_it() {
         let takes = |accept: &str| {
             let value = HeaderValue::from_str(accept).unwrap();
             takes_json(&HeaderMap::from_iter([(header::ACCEPT, value)]))
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_hangs_or_breaks_is_answered_and_others_too() {
+    async fn hanging_or_panicking_request_gets_an_error_response() {
         let (status, body) = asked("/hangs").await;
         assert!(status == 500 && body.contains("timed out: GET /hangs"), "{body}");
         let (status, body) = asked("/breaks").await;

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_document_names_every_path() {
+    fn openapi_document_lists_every_route() {
         let served: BTreeSet<_> = routes().into_iter().map(|(path, _)| path).collect();
         let named: BTreeSet<_> =
             openapi::OPERATIONS.iter().map(|operation| operation.path).collect();

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_request_is_refused() {
+    fn empty_request_is_rejected() {
         for body in [json!({}), json!({ "offsets": null }), json!({ "offsets": [] })] {
             assert!(matches!(read(body), Err(Refusal::BadRequest(_))));
         }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn each_malformed_entry_is_refused() {
+    fn each_malformed_entry_is_rejected() {
         let twice = json!({ "partition": { "server": "a" }, "offset": { "lsn": 1 } });
         for offsets in [
             json!([{ "offset": { "lsn": 1 } }]),

@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shape_of_an_operation_is_there() {
+    fn every_schema_of_an_operation_exists() {
         let shapes = schemas::all();
         for operation in OPERATIONS {
             let answers = operation.answers.iter().map(|(_, shape)| *shape);
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_its_shape_and_a_refusal_that_of_errors() {
+    fn responses_use_their_schema_and_errors_the_error_schema() {
         let paths = whole()["paths"].clone();
         let put = &paths["/connectors/{connector}/config"]["put"]["responses"];
         let shape = |status: &str| put[status]["content"]["application/json"]["schema"].clone();

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scalars_are_text_and_the_rest_is_refused() {
+    fn scalars_become_text_and_other_values_are_rejected() {
         let given: Given =
             serde_json::from_str(r#"{"a": 3, "b": true, "c": 1.50, "d": "x"}"#).unwrap();
         let found: Vec<_> = whole(given).unwrap().into_values().collect();
@@ -161,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn a_null_is_named() {
+    fn error_for_a_null_value_names_the_key() {
         let given: Given = serde_json::from_str(r#"{"a": "1", "gone": null}"#).unwrap();
         assert!(matches!(whole(given), Err(Refusal::BadRequest(text)) if text.contains("gone")));
     }
 
     #[test]
-    fn a_path_is_percent_encoded_or_refused() {
+    fn invalid_percent_encoding_is_detected() {
         for (path, good) in
             [("/a%20b", true), ("/a", true), ("/%zz", false), ("/a%", false), ("/%2", false)]
         {

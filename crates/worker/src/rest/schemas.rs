@@ -259,14 +259,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_has_its_members_and_no_others() {
+    fn object_schema_requires_its_members_and_forbids_others() {
         let shape = object(json!({ "a": text(), "b": text() }), &["b"]);
         assert_eq!(shape["required"], json!(["a"]));
         assert_eq!(shape["additionalProperties"], json!(false));
     }
 
     #[test]
-    fn each_shape_that_is_referred_to_is_there() {
+    fn every_referenced_schema_exists() {
         let all = all();
         let text = all.to_string();
         let mut names = text.split("#/components/schemas/").skip(1);

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_taken_out_of_all_parts_of_an_error() {
+    fn secret_is_masked_in_all_fields_of_an_error() {
         let error = ConnectorError::stop(
             "X_1",
             highwater_connector::ErrorKind::Source,
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_found_in_quotes_and_line_by_line() {
+    fn secret_is_masked_when_escaped_or_split_into_lines() {
         let redactor = redactor(&["line \"one\"\nline two\n", "tab\there"]);
         for text in ["line \"one\"\nline two", r#"is "line \"one\"\nline two""#, "at line two!"] {
             assert!(!redactor.text(text).contains("line"), "{text}: {}", redactor.text(text));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_secret_goes_where_it_is_a_word() {
+    fn short_secret_is_masked_only_as_a_whole_word() {
         let redactor = redactor(&["a", "42"]);
         assert_eq!(
             redactor.text("a map of a, 42 and 420"),
@@ -181,12 +181,12 @@ mod tests {
     }
 
     #[test]
-    fn the_longer_of_two_goes_whole() {
+    fn longer_secret_is_masked_before_its_substring() {
         assert_eq!(redactor(&["pass", "password"]).text("is password"), format!("is {MASK}"));
     }
 
     #[test]
-    fn a_refused_value_is_not_quoted_in_part() {
+    fn rejected_value_is_not_partly_quoted() {
         let long = "0123456789".repeat(9);
         let given = Properties::from([("port".to_owned(), "${env:P}".to_owned())]);
         let message =
@@ -204,7 +204,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn no_secret_is_left(
+        fn no_secret_survives_redaction(
             secrets in prop::collection::vec("[ab\"\\\\\n]{4,8}", 1..4),
             between in prop::collection::vec("[abx]{0,3}", 4),
         ) {

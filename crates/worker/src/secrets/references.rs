@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn references_read_as_kafka_connect_reads_them() {
+    fn references_are_parsed_as_in_kafka_connect() {
         use Provider::{Dir, Env, File};
         for (value, expected) in [
             ("${file:/run/db.properties:password}", vec![(File, "/run/db.properties", "password")]),
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_references_alone_is_no_literal() {
+    fn value_of_only_references_is_not_a_literal() {
         for alone in ["${env:A}", "${env:A}:${env:B}", " ${dir:/a:b}"] {
             assert!(is_reference(alone), "{alone}");
         }
@@ -142,7 +142,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn nothing_of_a_value_is_lost(value in "[${}:a env\n]{0,40}|(\\$\\{(env|file|dir):[a:]{0,4}\\}|x){0,6}") {
+        fn pieces_concatenate_to_the_original_value(value in "[${}:a env\n]{0,40}|(\\$\\{(env|file|dir):[a:]{0,4}\\}|x){0,6}") {
             let text = |piece| match piece {
                 Piece::Text(text) => text,
                 Piece::Reference(found) => found.text,

@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn connects_shape_stays_and_ours_stands_aside() {
+    fn status_has_kafka_connects_fields_and_a_highwater_member() {
         let task = || Seen::Here(entered(State::Running, None).into());
         let tasks = [(0, task()), (1, task())].into();
         let status = ConnectorStatus { connector: task(), tasks };
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_task_shows_the_five_parts_and_its_connector_and_sibling_run() {
+    fn only_the_failed_task_has_a_trace_with_all_error_fields() {
         let error = ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it");
         let running = || entered(State::Running, None);
         let failed = Seen::Here(entered(State::Failed, Some(error)).into());
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_shown_and_not_knowing_it_too() {
+    fn retained_data_or_the_query_error_is_shown() {
         let mut status = entered(State::Stopped, None);
         assert_eq!(status.ours().get("hold"), None, "not asked yet");
         let hold = Hold {

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_another_worker_is_found_under_its_code_and_names_the_worker() {
+    fn remote_error_keeps_its_code_and_names_the_worker() {
         let failed = part(State::Failed, Some(&ours()), at());
         let (code, severity, what) = found(&failed).unwrap();
         assert_eq!((code.as_str(), severity), ("X_1", Severity::Error));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn of_an_exception_the_first_line_is_told_without_secrets() {
+    fn java_exception_is_reported_by_its_redacted_first_line() {
         let (code, severity, what) = found(&part(State::Failed, Some(JAVA), at())).unwrap();
         assert_eq!((code.as_str(), severity), ("TASK_FAILED_ELSEWHERE", Severity::Error));
         assert_eq!(
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_whose_worker_is_gone_is_found_in_each_state() {
+    fn departed_worker_is_reported_in_every_state() {
         for state in [State::Running, State::Failed, State::Paused, State::Unassigned] {
             let (code, severity, what) =
                 found(&part(state, Some(JAVA), Whereabouts::Gone)).unwrap();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_worker_said_is_shown_as_its_word_and_where_to_ask() {
+    fn remote_status_shows_the_report_and_which_worker_to_ask() {
         let failed = part(State::Failed, Some(&ours()), at());
         let shown = Value::Object(failed.json());
         assert_eq!(

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_is_told_once_it_lasts_and_ends_with_the_next_record() {
+    fn stall_is_reported_after_a_delay_and_ends_with_the_last_ack() {
         let stall = StallDetector::default();
         let later = Timestamp::now() + SignedDuration::from_secs(60);
         assert_eq!(stall.silence(later), None, "nothing waits");

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_trace_of_an_error_is_read_back() {
+    fn error_trace_round_trips() {
         let error = ConnectorError::stop("X_1", ErrorKind::Data, "row 7: a. Kept: x", "mend it")
             .keeping("everything before it");
         let expected = Told {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_of_java_is_no_error_of_ours_and_its_first_line_is_told() {
+    fn java_exception_is_not_parsed_but_has_a_headline() {
         let java = "org.apache.kafka.connect.errors.ConnectException: Tolerance exceeded\n\tat a.B.c(D.java:1)";
         assert_eq!(told(java), None);
         assert_eq!(
@@ -108,7 +108,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn what_anybody_writes_is_taken(trace in ".{0,200}") {
+        fn arbitrary_trace_does_not_panic(trace in ".{0,200}") {
             let _ = (told(&trace), headline(&trace));
         }
     }

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_knows_what_is_used() {
+    fn replay_restores_the_active_topics() {
         let mut known = Known::new();
         for (key, used) in [
             ("status-topic-t:connector-a", true),

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_that_is_refused_for_good_stops_and_one_that_is_late_is_tried_again() {
+    fn permanent_write_error_stops_the_task_and_others_are_retried() {
         let failed = |code: Option<ErrorCode>| {
             log_error(&KafkaError::Write {
                 topic: "shop".to_owned(),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_timed_out_is_begun_again_and_one_that_is_fenced_is_not() {
+    fn timed_out_transaction_is_retried_but_fenced_one_is_not() {
         let (transactional_id, detail) = ("highwater-shop-0".to_owned(), "why".to_owned());
         let (open_ms, timeout_ms) = (61_000, 60_000);
         let late = KafkaError::TransactionTimedOut {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_is_not_only_waited_for() {
+    fn remedy_for_a_leaderless_partition_says_it_may_be_offline() {
         let refused = |code: ErrorCode| {
             log_error(&KafkaError::Refused {
                 what: "find the leader of shop-0".to_owned(),

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_that_is_made_anew_has_a_revision_that_none_had_before() {
+    fn recreated_connector_gets_a_new_revision() {
         let mut state = ConfigState::default();
         let put = |name| put_connector("c", name, &properties(), TargetState::Stopped, &[]);
         let mut seen = BTreeSet::new();
@@ -326,14 +326,14 @@ mod tests {
     }
 
     #[test]
-    fn a_state_of_an_older_worker_is_read() {
+    fn target_state_from_an_older_worker_is_read() {
         let mut state = ConfigState::default();
         state.apply(Some(b"target-state-a"), Some(br#"{"state":"PAUSED"}"#));
         assert_eq!(state.target("a"), TargetState::Paused);
     }
 
     #[test]
-    fn a_damaged_record_takes_nothing_away() {
+    fn damaged_record_does_not_change_the_state() {
         let mut state = ConfigState::default();
         let tasks = [properties()];
         state.apply_written(&put_connector("c", "a", &properties(), TargetState::Started, &tasks));
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_is_settled_once_its_tasks_are() {
+    fn connector_change_takes_effect_at_the_task_commit() {
         let mut state = ConfigState::default();
         let mut changes = |records: &[OutgoingRecord]| -> Vec<Effect> {
             let apply = |record: &OutgoingRecord| {
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn those_before_are_fenced_once_a_set_of_tasks() {
+    fn fencing_is_due_once_for_each_new_set_of_tasks() {
         let mut state = ConfigState::default();
         let tasks = [properties()];
         let fenced = |state: &mut ConfigState| {
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_records_are_left_alone() {
+    fn damaged_and_unknown_records_are_ignored() {
         let mut state = ConfigState::default();
         for (key, value) in [
             (Some(&b"connector-a"[..]), Some(&b"{"[..])),

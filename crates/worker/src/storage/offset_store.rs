@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_record_is_read_back_whole() {
+    fn task_record_round_trips() {
         let mark =
             GenerationMark { generation: Generation::from_bits(7), fingerprint: "f".to_owned() };
         let tail = Tail(vec![TailEntry {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_bears_no_generation_and_no_tail_but_its_reason() {
+    fn edited_record_has_a_reason_but_no_generation_or_tail() {
         let record = edited_record("o", &key("a", &partition()), Some(&offset()), "moved back");
         assert_eq!(record.headers, [(REASON_HEADER.into(), Bytes::from("moved back"))]);
         let mut entries = Entries::new();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_change_is_known_after_the_task_went_on() {
+    fn last_change_survives_later_task_records() {
         let key = key("a", &partition());
         let mark =
             GenerationMark { generation: Generation::from_bits(7), fingerprint: "f".to_owned() };
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_and_an_empty_map_mean_that_nothing_was_read() {
+    fn tombstone_and_empty_map_mean_no_offset() {
         let mut entries = Entries::new();
         let key = key("a", &partition());
         apply(&mut entries, &read(edited_record("o", &key, Some(&offset()), "")));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_damage_and_no_reset() {
+    fn unreadable_record_is_damage_and_not_a_reset() {
         let key = key("a", &partition());
         let mut entries = Entries::new();
         let mut record = read(edited_record("o", &key, None, ""));

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_knows_how_all_parts_stand() {
+    fn replay_restores_all_statuses() {
         let mut book = Book::new();
         let mut status = Status::unassigned();
         status.enter(State::Paused, None, "");

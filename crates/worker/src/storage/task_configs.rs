@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_counts_from_its_commit_on() {
+    fn task_configuration_takes_effect_at_its_commit() {
         let mut tasks = two();
         assert_eq!(files(&tasks), Some(vec!["a", "b"]));
         tasks.task(0, Some(properties("c")));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_with_missing_tasks_counts_for_nothing_until_all_are_written() {
+    fn incomplete_commit_yields_no_tasks_until_all_are_rewritten() {
         let mut tasks = two();
         tasks.task(0, Some(properties("c")));
         tasks.commit(Some(2));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_compaction_has_kept_do_no_harm() {
+    fn old_tasks_left_by_compaction_are_ignored() {
         let mut tasks = TaskConfigs::none();
         for (id, file) in [(2, "old"), (0, "a"), (1, "b")] {
             tasks.task(id, Some(properties(file)));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn tombstones_take_everything_back() {
+    fn tombstones_remove_all_state() {
         let mut tasks = two();
         tasks.task(0, None);
         tasks.task(1, None);

@@ -248,7 +248,7 @@ mod tests {
     use crate::test_support::properties;
 
     #[test]
-    fn more_replicas_than_brokers_stop_by_the_key_that_asks_for_them() {
+    fn excessive_replication_factor_stops_the_task_and_names_the_key() {
         use highwater_connector::Retry;
 
         let error = KafkaError::Refused {
@@ -264,13 +264,13 @@ mod tests {
     }
 
     #[test]
-    fn what_others_write_for_a_connector_is_in_one_partition() {
+    fn inbox_topic_must_have_one_partition() {
         assert_eq!(unfit(Use::Inbox, 1, &properties(&[])), None);
         assert!(unfit(Use::Inbox, 3, &properties(&[])).is_some());
     }
 
     #[test]
-    fn a_topic_of_ours_is_fit() {
+    fn topics_with_highwaters_settings_are_accepted() {
         let trail = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "delete")]);
         assert_eq!(unfit(Use::Trail, 1, &trail), None);
         let schema = properties(&[(FLUSH, DURABLE), ("cleanup.policy", "compact")]);
@@ -278,12 +278,12 @@ mod tests {
     }
 
     #[test]
-    fn apache_kafka_without_the_key_is_fit() {
+    fn apache_kafka_topic_without_the_flush_setting_is_accepted() {
         assert_eq!(unfit(Use::Trail, 1, &properties(&[("cleanup.policy", "delete")])), None);
     }
 
     #[test]
-    fn less_than_durable_is_refused() {
+    fn non_durable_topic_is_rejected() {
         for (purpose, policy) in
             [(Use::Trail, "delete"), (Use::Table, "compact"), (Use::State, "compact")]
         {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topic_of_a_table_may_have_partitions_and_be_compacted() {
+    fn table_topic_may_be_partitioned_and_compacted() {
         for policy in ["delete", "compact", "compact,delete"] {
             assert_eq!(unfit(Use::Table, 7, &properties(&[("cleanup.policy", policy)])), None);
         }

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_letter_is_the_record_with_its_story_behind_its_own_headers() {
+    fn dead_letter_is_the_original_record_plus_context_headers() {
         let record = LogRecord {
             from: TopicPartition::new("orders", 2),
             offset: 17,

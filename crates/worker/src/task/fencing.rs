@@ -132,7 +132,7 @@ mod tests {
     use crate::storage::config_records::tasks_of;
 
     #[test]
-    fn a_fence_waits_for_those_of_its_own_connector_alone() {
+    fn fencing_lock_is_per_connector() {
         let (configs, assignment) = (watch::Sender::default(), watch::Sender::default());
         let fences = Fences::new("c", "g", configs.subscribe(), assignment.subscribe());
         let turn = |connector: &str| fences.turn(connector).try_lock_owned();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_is_kafka_connects() {
+    fn fencing_record_has_kafka_connects_format() {
         let record = put_fencing("configs", "shop", 3);
         assert_eq!(record.key.as_deref(), Some(&b"tasks-fencing-shop"[..]));
         assert_eq!(record.value.as_deref(), Some(&br#"{"task-count":3}"#[..]));

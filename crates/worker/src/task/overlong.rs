@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_is_too_long_twice_at_one_place_is_not_begun_a_third_time() {
+    fn second_timeout_at_the_same_position_stops_the_task() {
         let (mut overlong, by_source) = (Overlong::default(), delivery(Boundary::Connector));
         let mut judged = |error, lsn| overlong.judged(error, Some(&at(lsn)), &by_source);
         assert_eq!(judged(late(), 1).retry, Retry::Backoff);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_log_may_end_it_half_way_it_is_begun_again_as_other_failures_are() {
+    fn timeouts_with_poll_boundary_are_always_retried() {
         let mut overlong = Overlong::default();
         for _ in 0..3 {
             let judged = overlong.judged(late(), None, &delivery(Boundary::Poll));

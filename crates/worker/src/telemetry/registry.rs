@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_series_of_a_task_end_with_it() {
+    fn series_of_a_task_are_removed_with_it() {
         let meters = MeterRegistry::default();
         assert_eq!(meters.text(), "");
         let (one, other) = (meters.begin("a", 0), meters.begin("a", 1));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_breaks_no_line() {
+    fn connector_name_is_escaped_in_labels() {
         let meters = MeterRegistry::default();
         let _meter = meters.begin("a\"b\\c\nd", 0);
         let label = "{connector=\"a\\\"b\\\\c\\nd\",task=\"0\"}";
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_is_cumulative_and_whole() {
+    fn histogram_has_cumulative_buckets_sum_and_count() {
         let meters = MeterRegistry::default();
         let meter = meters.begin("a", 0);
         meter.commits.took(Duration::from_millis(3));

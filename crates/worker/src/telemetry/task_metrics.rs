@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_unknown_until_it_is_set_and_after_a_run() {
+    fn gauge_is_unknown_until_set_and_after_a_run() {
         let meter = TaskMetrics::default();
         assert_eq!((meter.lag.get(), meter.last_record.get()), (None, None));
         meter.lag.set(Some(0));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_commit_has_no_time() {
+    fn failed_commit_records_no_duration() {
         let meter = TaskMetrics::default();
         meter.committed::<(), ()>(Duration::from_secs(9), &Err(()));
         meter.committed::<(), ()>(Duration::ZERO, &Ok(()));

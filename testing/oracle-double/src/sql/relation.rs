@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_neither_equal_nor_unequal_and_and_binds_before_or() {
+    fn null_comparisons_are_unknown_and_and_binds_tighter_than_or() {
         assert_eq!(numbers("SELECT N FROM V WHERE T NOT IN ('b')"), Ok("2".into()));
         assert_eq!(
             numbers("SELECT N FROM V WHERE NOT (T = 'it''s') OR T IS NULL ORDER BY N"),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_refused() {
+    fn invalid_and_unsupported_sql_is_rejected() {
         for (sql, number) in [
             ("SELECT M FROM V WHERE 1 = 0", 904),
             ("SELECT UPPER(T) FROM V", 904),

@@ -111,20 +111,20 @@ fn says(answers: &[u8], text: &str) -> bool {
 }
 
 #[test]
-fn the_transcript_that_is_damaged_below_is_good() {
+fn the_undamaged_transcript_is_valid() {
     let answers = converse(&transcript(&query()));
     assert!(says(&answers, "again") && says(&answers, "ORA-01403"));
 }
 
 #[test]
-fn a_length_beyond_the_bound_is_refused_before_its_bytes_come() {
+fn oversized_length_is_rejected_before_its_bytes_arrive() {
     let mut logon = Writer::default();
     logon.raw(&[3, 118, 0, 1, 1, 1]).zeros(5).byte(254).integer(u64::MAX);
     assert!(says(&converse(&transcript(&[logon.0])), "a request of more than"));
 }
 
 #[test]
-fn numbers_have_the_bytes_that_dump_shows() {
+fn number_encoding_matches_oracle_dump_output() {
     assert_eq!(number::encode("123.45").unwrap(), [194, 2, 24, 46]);
     assert_eq!(number::encode("-1.2345E+2").unwrap(), [61, 100, 78, 56, 102]);
     assert_eq!(number::encode(".01").unwrap(), [192, 2]);
@@ -135,12 +135,12 @@ proptest! {
     #![proptest_config(highwater_testkit::config(500))]
 
     #[test]
-    fn values_come_back((value, kind) in typed_value()) {
+    fn values_round_trip((value, kind) in typed_value()) {
         prop_assert_eq!(Value::decode(&value.encode(kind).unwrap(), kind), Some(value));
     }
 
     #[test]
-    fn fields_come_back(bits: u64, shift in 0..64, length in prop_oneof![0..300_usize, 32_760..32_770_usize]) {
+    fn fields_round_trip(bits: u64, shift in 0..64, length in prop_oneof![0..300_usize, 32_760..32_770_usize]) {
         let bytes: Vec<u8> = (0..length).map(|at| at as u8).collect();
         let mut out = Writer::default();
         out.integer(bits >> shift).string(&bytes).counted(&bytes);
@@ -151,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn no_value_panics(bytes in vec(any::<u8>(), 0..15), (value, kind) in typed_value(), at: usize, byte in prop_oneof![Just(0), Just(u8::MAX), any::<u8>()]) {
+    fn decoding_arbitrary_values_never_panics(bytes in vec(any::<u8>(), 0..15), (value, kind) in typed_value(), at: usize, byte in prop_oneof![Just(0), Just(u8::MAX), any::<u8>()]) {
         Value::decode(&bytes, kind);
         let mut damaged = value.encode(kind).unwrap();
         let at = at % damaged.len();
@@ -160,12 +160,12 @@ proptest! {
     }
 
     #[test]
-    fn no_request_panics(kind in select(&[1, 2, 3, 3, 3, 17, 34][..]), function in select(&[4, 5, 78, 94, 105, 115, 118, 135, 152, 154][..]), rest in noise()) {
+    fn arbitrary_requests_never_panic(kind in select(&[1, 2, 3, 3, 3, 17, 34][..]), function in select(&[4, 5, 78, 94, 105, 115, 118, 135, 152, 154][..]), rest in noise()) {
         converse(&transcript(&[query().remove(0), [vec![kind, function], rest].concat()]));
     }
 
     #[test]
-    fn no_damage_panics(damage in vec(any::<(usize, u8)>(), 1..4)) {
+    fn corrupted_transcripts_never_panic(damage in vec(any::<(usize, u8)>(), 1..4)) {
         let mut sent = transcript(&query());
         let length = sent.len();
         damage.into_iter().for_each(|(at, byte)| sent[at % length] = byte);

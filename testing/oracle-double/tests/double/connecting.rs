@@ -13,7 +13,7 @@ use crate::script::Script;
 use crate::{address, config, connect, failure, one, ora, profiles, start};
 
 #[test]
-fn each_profile_has_its_release_and_its_logon() {
+fn each_profile_has_its_version_and_logon_round_trips() {
     for (double, (release, answers)) in profiles().map(start).iter().zip([(19, 5), (23, 3)]) {
         let mut connection = connect(double).unwrap();
         assert_eq!((connection.version().unwrap().0, double.messages()), (release, answers));
@@ -32,7 +32,7 @@ fn a_wrong_password_or_user_is_denied() {
 }
 
 #[test]
-fn a_service_is_named_or_has_a_sid() {
+fn clients_connect_by_service_name_or_sid() {
     for double in profiles().map(start) {
         let by = |name| oracledb::connect(config(&address(&double, name)));
         assert_eq!(one(&by("SID=ORCL").unwrap()).unwrap(), 1);
@@ -77,7 +77,7 @@ fn tls_serves_a_client_that_trusts_it() {
 }
 
 #[test]
-fn the_driver_panics_at_an_old_verifier_and_at_native_encryption() {
+fn driver_panics_on_an_11g_verifier_or_native_encryption() {
     for usual in profiles() {
         let old = Listening { only_11g_verifier: true, ..usual.clone() };
         for double in [old, Listening { native_encryption: true, ..usual }].map(start) {
@@ -87,7 +87,7 @@ fn the_driver_panics_at_an_old_verifier_and_at_native_encryption() {
 }
 
 #[test]
-fn a_dropped_double_cuts_its_connections() {
+fn dropping_a_double_closes_its_connections() {
     let double = start(Listening::default());
     let connection = connect(&double).unwrap();
     drop(double);
@@ -95,7 +95,7 @@ fn a_dropped_double_cuts_its_connections() {
 }
 
 #[test]
-fn a_dropped_double_has_ended_its_listener() {
+fn dropping_a_double_stops_its_listener() {
     let backend = Arc::new(Script::default());
     drop(Double::start(Listening::default(), backend.clone()).unwrap());
     assert_eq!(Arc::strong_count(&backend), 1);

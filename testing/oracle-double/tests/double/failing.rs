@@ -18,7 +18,7 @@ fn an_error_leaves_the_session_usable() {
 }
 
 #[test]
-fn an_error_comes_in_the_middle_of_the_rows() {
+fn an_error_can_interrupt_a_result_set() {
     connected(|connection, _| {
         let mut rows = connection.query("select * from too_old", &[]).unwrap();
         // Two rows arrive with the execute call, then two full fetches. The error replaces the
@@ -30,7 +30,7 @@ fn an_error_comes_in_the_middle_of_the_rows() {
 }
 
 #[test]
-fn what_the_double_cannot_do_is_refused_by_name() {
+fn unsupported_features_are_rejected_explicitly() {
     connected(|connection, _| {
         let locators = connection.statement("select * from lobs").unwrap().fetch_lobs();
         assert_eq!(ora(locators.build().unwrap().query_row(&[])), 3001);
@@ -40,7 +40,7 @@ fn what_the_double_cannot_do_is_refused_by_name() {
 }
 
 #[test]
-fn cursors_are_bounded() {
+fn open_cursors_are_limited() {
     connected(|connection, _| {
         let open = || connection.query("select * from series", &[]);
         let _held: Vec<_> =
@@ -62,7 +62,7 @@ fn timed_out(double: &Double, wait: Duration) -> Connection {
 }
 
 #[test]
-fn a_time_out_breaks_the_call_and_not_the_session() {
+fn a_timeout_cancels_the_call_but_keeps_the_session() {
     for double in profiles().map(start) {
         let connection = timed_out(&double, Duration::from_millis(100));
         connection.set_call_timeout(None).unwrap();
@@ -71,7 +71,7 @@ fn a_time_out_breaks_the_call_and_not_the_session() {
 }
 
 #[test]
-fn a_frozen_server_heeds_no_break() {
+fn a_frozen_server_ignores_a_break() {
     connected(|connection, double| {
         double.plan(double.messages(), Fault::Delay(Duration::MAX));
         connection.set_call_timeout(Some(Duration::from_millis(50))).unwrap();
@@ -80,7 +80,7 @@ fn a_frozen_server_heeds_no_break() {
 }
 
 #[test]
-fn a_cut_ends_the_session_and_not_the_server() {
+fn closing_a_connection_does_not_stop_the_server() {
     connected(|connection, double| {
         assert_eq!(
             failure(connection.query("select * from cut", &[])).kind(),
@@ -102,7 +102,7 @@ fn visit(double: &Double) -> Result<(), Error> {
 }
 
 #[test]
-fn every_fault_is_noticed_at_every_answer() {
+fn every_fault_is_detected_in_every_response() {
     for double in profiles().map(start) {
         visit(&double).unwrap();
         for at in 0..double.messages() {
@@ -117,7 +117,7 @@ fn every_fault_is_noticed_at_every_answer() {
 }
 
 #[test]
-fn a_refusal_has_its_number() {
+fn a_refusal_carries_its_error_number() {
     connected(|connection, double| {
         double.plan(double.messages(), Fault::Refuse(1291));
         assert_eq!(ora(one(connection)), 1291);
@@ -128,7 +128,7 @@ fn a_refusal_has_its_number() {
 }
 
 #[test]
-fn a_flip_hits_the_byte_it_names() {
+fn flip_inverts_the_specified_byte() {
     const FIRST_MESSAGE: usize = 10;
     connected(|connection, double| {
         double.plan(double.messages(), Fault::Flip(FIRST_MESSAGE));

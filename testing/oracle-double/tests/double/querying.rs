@@ -14,7 +14,7 @@ fn is_null(row: &Row) -> bool {
 }
 
 #[test]
-fn every_type_is_fetched_and_repeated_and_null() {
+fn every_type_is_fetched_as_value_repeat_and_null() {
     connected(|connection, _| {
         let rows = all(connection, "select * from every_type");
         rows[..2].iter().for_each(has_every_type);
@@ -40,7 +40,7 @@ fn has_every_type(row: &Row) {
 }
 
 #[test]
-fn binds_arrive() {
+fn bind_values_round_trip() {
     let number: OracleNumber = "-0.00123".parse().unwrap();
     let time = OracleTimestamp::new_timestamp(1999, 12, 31, 1, 2, 3, 4);
     connected(|connection, _| {
@@ -65,7 +65,7 @@ fn a_long_request_spans_packets_and_its_binds_keep_their_order() {
 }
 
 #[test]
-fn an_open_cursor_runs_again_with_new_binds() {
+fn an_open_cursor_is_reexecuted_with_new_binds() {
     connected(|connection, _| {
         for (prefetch, n) in [(1, 1), (1, 2), (0, 3), (2, 4)] {
             let statement =
@@ -77,7 +77,7 @@ fn an_open_cursor_runs_again_with_new_binds() {
 }
 
 #[test]
-fn many_rows_come_in_packets_of_any_size() {
+fn large_results_are_fetched_with_any_packet_size() {
     let expected: Vec<_> = (0..5000).map(|n| (n, format!("group {}", n / 7))).collect();
     for (usual, largest_packet) in
         profiles().into_iter().flat_map(|usual| [(usual.clone(), 512), (usual, 8192)])
@@ -91,7 +91,7 @@ fn many_rows_come_in_packets_of_any_size() {
 }
 
 #[test]
-fn lobs_come_inline() {
+fn lobs_are_fetched_inline() {
     connected(|connection, _| {
         // The first query leaves its cursor open with its defines, the second closes it.
         let first = connection.statement("select * from lobs").unwrap().fetch_array_size(1);
@@ -110,7 +110,7 @@ fn has_lobs(row: &Row) {
 }
 
 #[test]
-fn a_block_gets_its_binds_each_time() {
+fn plsql_block_receives_its_binds_on_each_execution() {
     connected(|connection, _| {
         for (scn, name) in [(u64::MAX, "one"), (2, "two"), (3, "a longer one")] {
             connection.execute("begin remember(:1, :2); end;", &[&scn, &name]).unwrap();

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_counted_as_bytes() {
+    fn blob_amounts_are_counted_in_bytes() {
         let write = LobCall::Write { offset: 1, data: "00ff10".into() };
         let block = row(3, write).block(Names::Known).unwrap();
         assert!(

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_rise_whatever_the_scn() {
+    fn addresses_increase_regardless_of_scn_order() {
         let mut redo = RedoLogs::new(RedoThread(1), 42, Scn(5));
         let points: Vec<_> = [9, 7, 8].map(|scn| redo.write(record(scn))).into();
         let texts: Vec<_> = points.iter().map(|at| at.address.unwrap().rs_id()).collect();

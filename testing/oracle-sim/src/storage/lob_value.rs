@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_make_the_value_again() {
+    fn pieces_concatenate_to_the_value() {
         let mut random = Random::new(2);
         for kind in [ColumnType::Clob, ColumnType::Blob] {
             let value = kind.large_lob(1000, &mut random);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_made_blank() {
+    fn erase_blanks_a_range() {
         assert_eq!(&*ColumnType::Clob.lob_erased("abcdef", 2, 3), "a   ef");
         assert_eq!(&*ColumnType::Blob.lob_erased("0a0b0c0d", 2, 2), "0a00000d");
         assert_eq!(&*ColumnType::Blob.lob_prefix("0a0b0c0d", 3), "0a0b0c");

@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_another_table_in_another_container() {
+    fn object_ids_repeat_across_containers() {
         let settings = SimulationSettings { pdbs: 2, ..SimulationSettings::default() };
         let tables = tables(&settings);
         let captured = |table: &&Table| table.is_captured;

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_id_has_eighteen_digits_of_sixty_four() {
+    fn row_id_has_eighteen_base64_digits() {
         // 70000 = 17 * 4096 + 5 * 64 + 48; block 129, row 2.
         assert_eq!(&*row_id(70_000, 42), "AAARFwAAHAAAACBAAC");
     }

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sequence_of_a_slot_rises() {
+    fn slot_sequence_numbers_increase() {
         let (mut undo, mut random) = (UndoSegments::default(), Random::new(1));
         let settings = SimulationSettings::default();
         let mut seen = BTreeSet::new();

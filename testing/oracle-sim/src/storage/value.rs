@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_keep_the_form_of_their_type() {
+    fn values_match_the_format_of_their_type() {
         let mut random = Random::new(5);
         for _ in 0..200 {
             assert_eq!(ColumnType::Char(8).random_text(&mut random).len(), 8);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_be_null_is_null() {
+    fn only_nullable_columns_get_nulls() {
         let mut random = Random::new(5);
         let required = Column::required("ID", ColumnType::Number);
         assert!((0..100).all(|_| required.random_value(&mut random).is_some()));

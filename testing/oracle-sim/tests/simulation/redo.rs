@@ -12,7 +12,7 @@ fn three_threads(seed: u64) -> SimulationSettings {
 }
 
 #[test]
-fn equal_settings_and_actions_have_equal_redo() {
+fn equal_settings_and_actions_produce_equal_redo() {
     let one = Simulation::at(three_threads(4), 900);
     let other = Simulation::new(three_threads(4));
     for _ in 0..300 {
@@ -40,7 +40,7 @@ fn rows_of_a_thread_are_in_address_order() {
 }
 
 #[test]
-fn rows_lie_in_the_range_of_their_log() {
+fn rows_are_within_the_scn_range_of_their_log() {
     let simulation = Simulation::at(three_threads(2), 2500);
     let logs = miner::logs(&mut simulation.session());
     assert!(logs.len() > 9, "{}", logs.len());
@@ -53,7 +53,7 @@ fn rows_lie_in_the_range_of_their_log() {
 }
 
 #[test]
-fn scns_tie() {
+fn transactions_can_share_an_scn() {
     let rows = all_rows(&Simulation::at(three_threads(2), 1500));
     let mut scns = BTreeMap::<Scn, BTreeSet<_>>::new();
     for row in &rows {
@@ -79,7 +79,7 @@ fn late(settings: SimulationSettings) -> usize {
 }
 
 #[test]
-fn late_strands_give_rows_below_an_earlier_bound() {
+fn late_strands_produce_rows_below_an_earlier_bound() {
     let plain = SimulationSettings { quirks: Quirks::new(), ..SimulationSettings::seeded(3) };
     assert_eq!(late(plain.clone()), 0);
     assert!(late(plain.with(Quirk::LateStrands)) > 20);
@@ -124,7 +124,7 @@ fn same_in_steps(settings: SimulationSettings) {
 }
 
 #[test]
-fn steps_by_address_give_every_row_once() {
+fn incremental_reads_by_address_return_every_row_once() {
     (0..5).for_each(|seed| same_in_steps(three_threads(seed)));
     let delete_many = three_threads(6).with(Quirk::ArrayDeletes);
     same_in_steps(delete_many.clone().with(Quirk::LaggingLog));
@@ -152,14 +152,14 @@ fn lost_by_a_bound(settings: SimulationSettings) -> usize {
 }
 
 #[test]
-fn a_bound_by_scn_loses_rows_of_late_strands() {
+fn an_scn_bound_loses_rows_of_late_strands() {
     let plain = SimulationSettings { quirks: Quirks::new(), ..SimulationSettings::seeded(3) };
     assert_eq!(lost_by_a_bound(plain.clone()), 0);
     assert!(lost_by_a_bound(plain.with(Quirk::LateStrands)) > 20);
 }
 
 #[test]
-fn a_fault_comes_once_and_where_it_was_planned() {
+fn an_injected_fault_fires_once_at_the_planned_call() {
     let simulation = Simulation::at(SimulationSettings::seeded(1), 300);
     simulation.fail_next(Call::CurrentScn, Moment::Before, ora(3113, "end-of-file"));
     let mut session = simulation.session();

@@ -69,17 +69,17 @@ fn judge(settings: SimulationSettings) {
 }
 
 #[test]
-fn rows_give_what_was_committed() {
+fn rows_match_the_commit_history() {
     (0..20).for_each(|seed| judge(settings(seed)));
 }
 
 #[test]
-fn rows_give_what_was_committed_without_quirks() {
+fn rows_match_the_commit_history_without_quirks() {
     (0..10).for_each(|seed| judge(SimulationSettings { quirks: Quirks::new(), ..settings(seed) }));
 }
 
 #[test]
-fn rows_give_what_was_committed_with_each_quirk() {
+fn rows_match_the_commit_history_with_each_quirk() {
     for quirk in quirks() {
         let alone = |seed| SimulationSettings { quirks: Quirks::from([quirk]), ..settings(seed) };
         (0..4).for_each(|seed| judge(alone(seed)));
@@ -87,7 +87,7 @@ fn rows_give_what_was_committed_with_each_quirk() {
 }
 
 #[test]
-fn rows_give_what_was_committed_with_all_quirks() {
+fn rows_match_the_commit_history_with_all_quirks() {
     // These quirks advance the database during a read, which would change its tables.
     let goes_on = [Quirk::ClosedPdb, Quirk::LogSwitchInRead];
     let still = || quirks().filter(|quirk| !goes_on.contains(quirk));
@@ -206,7 +206,7 @@ fn leads_to_tables(settings: SimulationSettings) {
 }
 
 #[test]
-fn the_history_leads_to_the_tables() {
+fn replaying_the_history_reproduces_the_tables() {
     for seed in 0..15 {
         leads_to_tables(settings(seed));
         leads_to_tables(SimulationSettings { quirks: quirks().collect(), ..settings(seed) });

@@ -75,7 +75,7 @@ mod tests {
     /// With `HIGHWATER_WRITE_DOCS=1`, the test rewrites the table of supported APIs in the
     /// documentation.
     #[test]
-    fn the_documentation_says_what_is_offered() {
+    fn documentation_lists_the_supported_apis() {
         let path =
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka-compatibility.md");
         let page = std::fs::read_to_string(path).unwrap();
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn software_names() {
+    fn client_software_names_are_validated() {
         for good in ["a", "librdkafka", "apache-kafka-java", "2.16.1", "v1.0-rc.1"] {
             assert!(is_name(good), "{good}");
         }

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_have_a_first_version() {
+    fn special_timestamps_require_a_minimum_version() {
         for (timestamp, since) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11), (0, 1)] {
             assert!(spec(timestamp, since).is_some(), "{timestamp} at {since}");
             assert_eq!(spec(timestamp, since - 1), None, "{timestamp} at {}", since - 1);
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_comes_soon_has_an_older_name() {
+    fn poisoned_partition_is_leader_not_available_before_version_5() {
         let poisoned =
             || LogError::Poisoned { partition: "t-0".to_owned(), reason: "EIO".to_owned() };
         assert_eq!(refusal(poisoned(), 4), ErrorCode::LEADER_NOT_AVAILABLE);

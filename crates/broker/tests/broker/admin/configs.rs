@@ -37,7 +37,7 @@ async fn describe(
 }
 
 #[tokio::test]
-async fn a_topics_settings_say_where_they_come_from() {
+async fn topic_settings_report_their_source() {
     let server = Server::start().await;
     server.topic_with("t", 1, &[("cleanup.policy", "compact"), ("highwater.flush", "os")]);
     let mut client = server.client().await;
@@ -59,7 +59,7 @@ async fn a_topics_settings_say_where_they_come_from() {
 }
 
 #[tokio::test]
-async fn the_brokers_settings() {
+async fn broker_settings_are_described_as_read_only() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let result = describe(&mut client, 4, BROKER, "0", Some(&["num.partitions", "node.id"])).await;
@@ -69,7 +69,7 @@ async fn the_brokers_settings() {
 }
 
 #[tokio::test]
-async fn what_has_no_settings_is_refused() {
+async fn describing_an_unknown_resource_fails() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let cases = [
@@ -111,7 +111,7 @@ fn changes_of(topic: &str, changes: &[(&str, i8, Option<&str>)]) -> IncrementalA
 }
 
 #[tokio::test]
-async fn settings_change_one_by_one() {
+async fn settings_are_altered_incrementally() {
     let server = Server::start().await;
     server.topic_with("t", 1, &[("retention.ms", "1000"), ("segment.bytes", "4096")]);
     let mut client = server.client().await;
@@ -133,7 +133,7 @@ async fn settings_change_one_by_one() {
 }
 
 #[tokio::test]
-async fn what_a_list_has_already_stays_where_it_stands() {
+async fn appending_an_existing_item_keeps_the_list_order() {
     let server = Server::start().await;
     server.topic_with("t", 1, &[("cleanup.policy", "compact,delete")]);
     let mut client = server.client().await;
@@ -145,7 +145,7 @@ async fn what_a_list_has_already_stays_where_it_stands() {
 
 /// Apache Kafka runs its checks in this order.
 #[tokio::test]
-async fn an_operation_that_no_setting_allows_is_refused_before_the_name_is_looked_at() {
+async fn invalid_operation_is_rejected_before_the_topic_name() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let cases = [
@@ -161,7 +161,7 @@ async fn an_operation_that_no_setting_allows_is_refused_before_the_name_is_looke
 }
 
 #[tokio::test]
-async fn a_change_that_does_not_fit_changes_nothing() {
+async fn invalid_change_leaves_the_settings_unchanged() {
     let server = Server::start().await;
     server.topic_with("t", 1, &[("retention.ms", "1000")]);
     let mut client = server.client().await;
@@ -185,7 +185,7 @@ async fn a_change_that_does_not_fit_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_hold_is_a_setting_of_its_topic_and_keeps_records_from_deletion() {
+async fn hold_setting_prevents_record_deletion() {
     let server = Server::start().await;
     let partition = server.topic("t");
     let mut client = server.client().await;
@@ -226,7 +226,7 @@ async fn delete_before(client: &mut Client, topic: &str, offset: i64) -> (ErrorC
 
 /// Other settings could silently lose coordinator state.
 #[tokio::test]
-async fn the_coordinators_topics_keep_what_keeps_their_state() {
+async fn coordinator_topics_reject_unsafe_changes() {
     let server = Server::start().await;
     let set = [("cleanup.policy", "compact"), ("highwater.flush", "durable")];
     let mut client = server.client().await;
@@ -270,7 +270,7 @@ async fn the_coordinators_topics_keep_what_keeps_their_state() {
 
 /// No concurrent change may be lost, especially not a hold.
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_that_come_at_once_all_hold() {
+async fn concurrent_changes_are_all_applied() {
     let server = Server::start().await;
     server.topic("t");
     let changing = (0..20).map(|n| {

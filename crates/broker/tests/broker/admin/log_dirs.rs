@@ -6,7 +6,7 @@ use crate::support::client::plain;
 use crate::support::server::Server;
 
 #[tokio::test]
-async fn every_version_tells_the_bytes_of_each_partition() {
+async fn every_version_reports_partition_sizes() {
     let server = Server::start().await;
     let partition = server.topic_with("t", 2, &[]);
     server.topic("empty");
@@ -40,7 +40,7 @@ async fn every_version_tells_the_bytes_of_each_partition() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_left_out() {
+async fn unknown_partitions_are_omitted() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;

@@ -38,7 +38,7 @@ async fn every_version_describes_a_topic() {
 }
 
 #[tokio::test]
-async fn all_topics() {
+async fn lists_all_topics() {
     let server = Server::start().await;
     server.topic("a");
     server.topic("b");
@@ -55,7 +55,7 @@ async fn all_topics() {
 
 /// librdkafka 2.16 sends three extra bytes when it requests all topics.
 #[tokio::test]
-async fn bytes_behind_a_request_are_let_pass() {
+async fn trailing_bytes_after_a_request_are_ignored() {
     let server = Server::start().await;
     server.topic("a");
     let mut client = server.client().await;
@@ -66,7 +66,7 @@ async fn bytes_behind_a_request_are_let_pass() {
 }
 
 #[tokio::test]
-async fn topic_ids_are_stable_and_lead_to_their_topic() {
+async fn topic_ids_survive_a_restart_and_resolve_to_their_topic() {
     let server = Server::start().await;
     server.topic("a");
     let mut client = server.client().await;
@@ -89,7 +89,7 @@ async fn topic_ids_are_stable_and_lead_to_their_topic() {
 }
 
 #[tokio::test]
-async fn topics_are_made_only_when_both_sides_want_it() {
+async fn auto_creation_needs_both_broker_and_client_consent() {
     for (auto_create, allowed, made) in [
         (AutoCreate::Never, true, false),
         (AutoCreate::WhenAsked, false, false),
@@ -106,7 +106,7 @@ async fn topics_are_made_only_when_both_sides_want_it() {
 }
 
 #[tokio::test]
-async fn names_that_no_topic_can_have() {
+async fn invalid_topic_names_are_rejected() {
     let server = Server::start_with(|config| config.auto_create = AutoCreate::WhenAsked).await;
     let mut client = server.client().await;
     let long = "x".repeat(250);
@@ -126,7 +126,7 @@ async fn clients_are_sent_to_the_advertised_address() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_one_broker() {
+async fn describe_cluster_returns_a_single_broker() {
     let server = Server::start_with(|config| config.node_id = 5).await;
     let mut client = server.client().await;
     for version in 0..=1 {

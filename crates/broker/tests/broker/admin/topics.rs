@@ -28,7 +28,7 @@ async fn create(client: &mut Client, version: i16, topic: CreatableTopic) -> Cre
 }
 
 #[tokio::test]
-async fn every_version_makes_and_deletes_a_topic() {
+async fn every_version_creates_and_deletes_a_topic() {
     let server = Server::start().await;
     let mut client = server.client().await;
     for version in 2..=7 {
@@ -63,7 +63,7 @@ async fn every_version_makes_and_deletes_a_topic() {
 }
 
 #[tokio::test]
-async fn the_broker_has_defaults() {
+async fn new_topics_get_the_broker_defaults() {
     let server = Server::start_with(|config| {
         config.default_partitions = 4;
         config.topic_defaults.insert("retention.ms".to_owned(), "60000".to_owned());
@@ -79,7 +79,7 @@ async fn the_broker_has_defaults() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_made_is_refused_by_its_own_code() {
+async fn invalid_topics_are_rejected_with_specific_codes() {
     let server = Server::start().await;
     server.topic("there");
     let mut client = server.client().await;
@@ -120,7 +120,7 @@ async fn what_cannot_be_made_is_refused_by_its_own_code() {
 }
 
 #[tokio::test]
-async fn a_check_makes_nothing() {
+async fn validate_only_creates_nothing() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let request =
@@ -132,7 +132,7 @@ async fn a_check_makes_nothing() {
 }
 
 #[tokio::test]
-async fn a_topic_named_twice_is_not_made() {
+async fn duplicate_topic_in_a_request_is_not_created() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let topics = vec![topic("t"), topic("other"), topic("t")];
@@ -145,7 +145,7 @@ async fn a_topic_named_twice_is_not_made() {
 }
 
 #[tokio::test]
-async fn topics_are_deleted_by_id_and_strangers_are_named() {
+async fn topics_are_deleted_by_id_and_unknown_topics_are_reported() {
     let server = Server::start().await;
     server.topic("t");
     server.topic("stays");
@@ -165,7 +165,7 @@ async fn topics_are_deleted_by_id_and_strangers_are_named() {
 }
 
 #[tokio::test]
-async fn a_topic_to_be_deleted_is_named_in_one_way() {
+async fn deletion_requires_either_a_name_or_an_id() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;
@@ -214,7 +214,7 @@ async fn records_are_deleted_up_to_an_offset() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_held_is_not_deleted() {
+async fn topic_with_a_hold_is_not_deleted() {
     let server = Server::start().await;
     server.topic_with("t", 1, &[("highwater.hold.audit", "0:0")]);
     let mut client = server.client().await;
@@ -231,7 +231,7 @@ async fn a_topic_that_is_held_is_not_deleted() {
 /// Each partition costs a directory and open files, so the per-topic limit also applies to a whole
 /// request.
 #[tokio::test]
-async fn one_request_makes_only_so_many_partitions() {
+async fn partitions_created_per_request_are_limited() {
     let server = Server::start_with(|config| config.limits.partitions_per_topic = 5).await;
     let mut client = server.client().await;
     let of = |name: &str, num_partitions| CreatableTopic { num_partitions, ..topic(name) };

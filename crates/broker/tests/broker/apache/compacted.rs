@@ -78,7 +78,7 @@ fn compacted(sent: &[Bytes], gone: i64) -> (Vec<i64>, [crate::apache::list_offse
 }
 
 #[test]
-fn row_23_a_batch_that_lost_its_greatest_is_rebuilt() {
+fn row_23_compaction_recomputes_a_batch_max_timestamp() {
     let sent = [nobodys(&[("a", 100), ("b", 999)]), nobodys(&[("b", 200)])];
     let (left, found) = compacted(&sent, 1);
     assert_eq!(left, [0, 2, 3, 4]);
@@ -86,7 +86,7 @@ fn row_23_a_batch_that_lost_its_greatest_is_rebuilt() {
 }
 
 #[test]
-fn row_24_an_empty_batch_kept_for_its_producer() {
+fn row_24_empty_batch_kept_for_its_producer_yields_no_offset() {
     let numbered = BatchBuilder::new(Compression::None).producer(70_007, 0, 0);
     let sent = [keyed(numbered, &[("b", 999)]), nobodys(&[("b", 200)])];
     let (left, found) = compacted(&sent, 0);

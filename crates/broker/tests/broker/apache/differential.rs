@@ -96,17 +96,17 @@ const GROUPS: &Menu = &[
 ];
 
 #[test]
-fn requests_about_topics_and_records_are_answered_as_apache_kafka_answers_them() {
+fn topic_and_record_responses_match_apache_kafka() {
     run(TOPICS_AND_RECORDS, 50);
 }
 
 #[test]
-fn requests_about_transactions_are_answered_as_apache_kafka_answers_them() {
+fn transaction_responses_match_apache_kafka() {
     run(TRANSACTIONS, 30);
 }
 
 #[test]
-fn requests_about_groups_are_answered_as_apache_kafka_answers_them() {
+fn group_responses_match_apache_kafka() {
     run(GROUPS, 20);
 }
 

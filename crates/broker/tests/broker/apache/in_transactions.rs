@@ -117,7 +117,7 @@ fn rows_15_to_17_a_transaction_is_open() {
 }
 
 #[test]
-fn row_18_a_commit_marker_bears_the_coordinators_clock() {
+fn row_18_commit_marker_has_the_coordinator_timestamp() {
     let before = now_ms();
     let found = both(|side| {
         let transaction = open(side, 900);
@@ -131,7 +131,7 @@ fn row_18_a_commit_marker_bears_the_coordinators_clock() {
 }
 
 #[test]
-fn row_19_aborted_records_count() {
+fn row_19_aborted_records_count_for_max_timestamp() {
     let ahead = now_ms() + 1_800_000;
     let found = both(|side| {
         let transaction = open(side, ahead);

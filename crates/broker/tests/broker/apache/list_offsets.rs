@@ -92,7 +92,7 @@ fn singles(timestamps: &[i64]) -> Vec<Bytes> {
 }
 
 #[test]
-fn row_1_an_empty_partition_has_no_greatest_timestamp() {
+fn row_1_empty_partition_has_no_max_timestamp() {
     let found = found_in(&[], [MAX_TIMESTAMP, LATEST, EARLIEST]);
     assert_eq!(found, [NOTHING, Ok((0, -1, 0)), Ok((0, -1, 0))]);
 }
@@ -113,7 +113,7 @@ fn row_3_the_four_codecs() {
 }
 
 #[test]
-fn row_3_compressed_again_by_the_topic() {
+fn row_3_recompressed_by_the_topic() {
     let sent = [plain(&[100, 999, 200]), batch(Compression::Gzip, &[1, 2])];
     let found = found_with(&[("compression.type", "lz4")], &sent, [MAX_TIMESTAMP, LATEST]);
     assert_eq!(found, [Ok((1, 999, 0)), Ok((5, -1, 0))]);
@@ -125,7 +125,7 @@ fn row_4_three_batches() {
 }
 
 #[test]
-fn row_6_the_last_record_is_not_the_greatest() {
+fn row_6_last_record_does_not_have_the_max_timestamp() {
     let found = found_in(&singles(&[0, 1, 2, 3, 4, 6, 5]), [MAX_TIMESTAMP, LATEST]);
     assert_eq!(found, [Ok((5, 6, 0)), Ok((7, -1, 0))]);
 }
@@ -225,7 +225,7 @@ fn delete_records(side: &mut Side, topic: &str, offset: i64) -> Result<i64, Erro
 }
 
 #[test]
-fn row_22_retention_takes_the_segment_with_the_greatest() {
+fn row_22_retention_deletes_the_segment_with_the_max_timestamp() {
     let found = both(|side| {
         let settings = [SMALL_SEGMENTS, ("retention.bytes", "1000000")];
         let batches = [plain(&[100, 999]), large(5, FILLER), large(6, FILLER), large(7, FILLER)];
@@ -243,7 +243,7 @@ fn row_22_retention_takes_the_segment_with_the_greatest() {
 
 /// If all segments have expired, the active segment is rolled and deleted too.
 #[test]
-fn retention_takes_the_active_segment_once_all_are_over_their_time() {
+fn retention_deletes_the_active_segment_when_all_have_expired() {
     let found = both(|side| {
         let batches = [plain(&[100, 999]), plain(&[5])];
         let topic = holding(side, "row", &[("retention.ms", "1000")], &batches);
@@ -269,7 +269,7 @@ fn row_26_by_time() {
 }
 
 #[test]
-fn row_27_special_timestamps_have_a_first_version() {
+fn row_27_special_timestamps_require_a_minimum_version() {
     let refused = Err(ErrorCode::UNSUPPORTED_VERSION);
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100])]);
@@ -309,7 +309,7 @@ fn row_30_thirty_records_in_order() {
 }
 
 #[test]
-fn row_31_leader_epochs_of_a_first_leader() {
+fn row_31_leader_epoch_is_checked_against_epoch_0() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100])]);
         [-2, -1, 0, 1, 2].map(|current_leader_epoch| {
@@ -329,7 +329,7 @@ fn row_31_leader_epochs_of_a_first_leader() {
 }
 
 #[test]
-fn row_32_a_partition_named_twice() {
+fn row_32_duplicate_partition_is_rejected() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100])]);
         let partition = ListOffsetsPartition { timestamp: LATEST, ..Default::default() };
@@ -352,7 +352,7 @@ fn row_32_a_partition_named_twice() {
 }
 
 #[test]
-fn an_unknown_topic_or_partition() {
+fn unknown_topic_or_partition_is_an_error() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[]);
         let asked = ListOffsetsPartition { partition_index: 7, ..Default::default() };
@@ -367,7 +367,7 @@ fn an_unknown_topic_or_partition() {
 
 /// The leader recomputes the maximum timestamp instead of trusting the batch header.
 #[test]
-fn a_header_that_lies_about_the_greatest_timestamp() {
+fn wrong_max_timestamp_in_a_batch_header_is_corrected() {
     for codec in [Compression::None, Compression::Lz4] {
         let honest = batch(codec, &[100, 999, 200]);
         let lies = |header: &mut BatchHeader| header.max_timestamp = 5_000;
@@ -379,7 +379,7 @@ fn a_header_that_lies_about_the_greatest_timestamp() {
 
 /// Batches with a producer id are treated like any others.
 #[test]
-fn an_idempotent_producers_batches() {
+fn idempotent_batches_count_for_max_timestamp() {
     let mut builder = BatchBuilder::new(Compression::None).producer(7, 0, 0);
     [3, 8, 5].iter().for_each(|timestamp| builder.push(*timestamp, None, Some(b"v"), &[]));
     let found = found_in(&[builder.build().unwrap()], [MAX_TIMESTAMP, LATEST]);

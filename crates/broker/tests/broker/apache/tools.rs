@@ -180,7 +180,7 @@ const CHECKS: &[Check] = &[
 const TOPIC: &str = "tools";
 
 #[test]
-fn kafkas_tools_end_the_same() {
+fn kafka_tools_give_the_same_results() {
     let clusters = clusters();
     let mut tools = Tools::start();
     let before = folder("offsets.json");

@@ -74,7 +74,7 @@ async fn fetched(client: &mut Client, version: i16, group: &str) -> (i64, Option
 }
 
 #[tokio::test]
-async fn a_member_s_life_at_every_version() {
+async fn member_lifecycle_works_at_every_version() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;
@@ -214,7 +214,7 @@ async fn two_brokers_in_front_of_a_log_share_its_groups() {
 }
 
 #[tokio::test]
-async fn a_broker_that_stops_does_not_wait_for_those_who_wait_for_others() {
+async fn shutdown_does_not_wait_for_a_pending_join() {
     let server = Server::start_with(|config| config.limits.shutdown = NEVER).await;
     let (mut here, mut there) = (server.client().await, server.client().await);
     joined(&mut here, 3, "g").await;
@@ -231,7 +231,7 @@ async fn a_broker_that_stops_does_not_wait_for_those_who_wait_for_others() {
 }
 
 #[tokio::test]
-async fn committed_offsets_are_there_after_a_restart_and_go_with_group_or_topic() {
+async fn committed_offsets_survive_a_restart_until_deleted() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;
@@ -262,7 +262,7 @@ async fn committed_offsets_are_there_after_a_restart_and_go_with_group_or_topic(
 
 /// Apache Kafka also removes such groups only in a periodic check.
 #[tokio::test]
-async fn a_group_that_lost_its_last_offset_stays_until_it_is_looked_for() {
+async fn group_without_offsets_remains_until_the_expiry_check() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;
@@ -279,7 +279,7 @@ async fn a_group_that_lost_its_last_offset_stays_until_it_is_looked_for() {
 }
 
 #[tokio::test]
-async fn a_group_that_is_not_there_allows_nothing() {
+async fn unknown_group_is_described_as_dead() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let groups = vec!["nobody".to_owned()];
@@ -293,7 +293,7 @@ async fn a_group_that_is_not_there_allows_nothing() {
 }
 
 #[tokio::test]
-async fn the_coordinators_topics_are_theirs() {
+async fn clients_cannot_write_or_delete_the_offsets_topic() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;

@@ -146,7 +146,7 @@ async fn state(server: &Server) -> String {
 }
 
 #[tokio::test]
-async fn a_commit_shows_what_an_abort_hides() {
+async fn read_committed_sees_commits_and_lists_aborts() {
     let server = Server::start().await;
     server.topic("t");
     let mut producer = Producer::start(&server).await;
@@ -175,7 +175,7 @@ async fn a_commit_shows_what_an_abort_hides() {
 
 /// A client repeats EndTxn if the first response was lost.
 #[tokio::test]
-async fn an_end_that_is_asked_again_is_answered_again() {
+async fn repeated_end_txn_is_idempotent() {
     let server = Server::start().await;
     server.topic("t");
     let mut producer = Producer::start(&server).await;
@@ -224,7 +224,7 @@ async fn a_producer_raises_its_own_epoch() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused() {
+async fn invalid_transaction_requests_are_rejected() {
     let server = Server::start().await;
     server.topic_with("t", 2, &[]);
     let mut client = server.client().await;
@@ -287,7 +287,7 @@ async fn an_open_transaction_survives_a_restart() {
 
 /// A deleted topic needs no marker.
 #[tokio::test]
-async fn a_deleted_topic_holds_no_transaction_up() {
+async fn deleted_topic_does_not_block_a_commit() {
     let server = Server::start().await;
     server.topic("t");
     server.topic("other");
@@ -341,7 +341,7 @@ async fn transactions_are_listed() {
 
 /// `kafka-transactions abort` ends a transaction that its coordinator does not know.
 #[tokio::test]
-async fn a_hanging_transaction_is_ended_by_hand() {
+async fn hanging_transaction_is_aborted_with_write_txn_markers() {
     let server = Server::start().await;
     let partition = server.topic("t");
     let mut batch = BatchBuilder::new(Compression::None).producer(77, 3, 0).transactional();
@@ -448,7 +448,7 @@ async fn offsets_are_committed_only_into_an_open_transaction() {
 
 /// The total size of transaction state is limited. Ended transactions release their share.
 #[tokio::test]
-async fn transactions_take_no_more_memory_than_they_may() {
+async fn transaction_state_size_is_limited() {
     let transactions = TransactionsConfig {
         max_total_bytes: 4000,
         sweep_interval: Duration::from_millis(5),

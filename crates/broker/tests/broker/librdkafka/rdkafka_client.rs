@@ -52,7 +52,7 @@ async fn send(producer: &FutureProducer, topic: &str, value: &str, timestamp: i6
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idempotent_producer_and_a_consumer() {
+async fn idempotent_producer_records_are_consumed_in_order() {
     let server = Server::start().await;
     server.topic("t");
     let producer: FutureProducer =
@@ -78,7 +78,7 @@ async fn an_idempotent_producer_and_a_consumer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_codec_arrives_compressed_and_whole() {
+async fn every_codec_is_stored_compressed_and_read_back() {
     let server = Server::start().await;
     // This client is built without zstd, which the kcat tests cover. librdkafka treats a broker
     // without FindCoordinator as too old for lz4, and would send those batches uncompressed.
@@ -101,7 +101,7 @@ async fn every_codec_arrives_compressed_and_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_by_time() {
+async fn offsets_are_looked_up_by_timestamp() {
     let server = Server::start().await;
     server.topic("t");
     let producer: FutureProducer = config(&server).create().unwrap();
@@ -121,7 +121,7 @@ async fn offsets_by_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_admin_makes_describes_and_deletes() {
+async fn admin_client_creates_describes_and_deletes_a_topic() {
     let server = Server::start().await;
     let admin: AdminClient<DefaultClientContext> = config(&server).create().unwrap();
     let options = AdminOptions::new().operation_timeout(Some(Duration::from_secs(5)));
@@ -141,7 +141,7 @@ async fn the_admin_makes_describes_and_deletes() {
 
 /// Every record is stored exactly once, even though the connection is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idempotent_producer_across_a_restart_of_the_broker() {
+async fn idempotent_producer_survives_a_broker_restart() {
     let Server { broker, log, dir, coordinator } = Server::start().await;
     let address = broker.local_addr();
     let server = Server { broker, log, dir, coordinator };

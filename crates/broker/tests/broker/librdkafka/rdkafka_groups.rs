@@ -154,7 +154,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_share_one_dies_the_other_goes_on_where_it_was() {
+async fn survivor_resumes_from_a_dead_members_committed_offsets() {
     let server = server().await;
     produce(&server, 5).await;
     // A second broker, which can be stopped to disconnect one member.
@@ -194,7 +194,7 @@ async fn two_share_one_dies_the_other_goes_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_static_member_restarts_and_nobody_is_disturbed() {
+async fn static_member_restart_causes_no_rebalance() {
     let server = server().await;
     let mut one = Reader::start(&server, "range", Some("one"));
     let mut two = Reader::start(&server, "range", Some("two"));
@@ -220,7 +220,7 @@ async fn a_static_member_restarts_and_nobody_is_disturbed() {
 
 /// KIP-429: a consumer keeps reading the partitions that it retains.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cooperative_group_moves_only_what_moves() {
+async fn cooperative_rebalance_revokes_only_moved_partitions() {
     let server = server().await;
     let mut one = Reader::start(&server, "cooperative-sticky", None);
     blocking(move || {
@@ -236,7 +236,7 @@ async fn a_cooperative_group_moves_only_what_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_goes_on_across_a_restart_of_the_server() {
+async fn consumer_resumes_after_a_server_restart() {
     let server = server().await;
     produce(&server, 3).await;
     let address = server.broker.local_addr();

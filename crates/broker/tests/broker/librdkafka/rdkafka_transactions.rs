@@ -66,7 +66,7 @@ fn read_up_to(offset: i64) -> TopicPartitionList {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_and_offsets_count_together_or_not_at_all() {
+async fn records_and_offsets_commit_or_abort_together() {
     let server = Server::start().await;
     server.topic("in");
     server.topic("out");
@@ -123,7 +123,7 @@ async fn a_second_instance_fences_the_first() {
 /// EndTxn responds only after every partition has its marker, so the next transaction does not have
 /// to wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_transaction_follows_the_other_without_a_pause() {
+async fn consecutive_transactions_all_commit() {
     let server = Server::start().await;
     server.topic("out");
     tokio::task::spawn_blocking(move || {

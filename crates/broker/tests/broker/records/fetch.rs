@@ -41,7 +41,7 @@ async fn every_version_reads() {
 }
 
 #[tokio::test]
-async fn an_offset_inside_a_batch_brings_the_whole_batch() {
+async fn offset_inside_a_batch_returns_the_whole_batch() {
     let (_server, mut client) = start().await;
     client.produce(9, "t", plain(&[1, 2, 3])).await;
     let answer = client.fetch(11, &fetch("t", 2)).await;
@@ -50,7 +50,7 @@ async fn an_offset_inside_a_batch_brings_the_whole_batch() {
 }
 
 #[tokio::test]
-async fn offsets_out_of_range_and_strangers() {
+async fn out_of_range_offsets_and_unknown_topics_are_errors() {
     let (_server, mut client) = start().await;
     client.produce(9, "t", plain(&[1])).await;
     for offset in [2, -1, i64::MAX, i64::MIN] {
@@ -100,7 +100,7 @@ async fn read_committed_has_a_list_of_aborted_transactions() {
 }
 
 #[tokio::test]
-async fn the_first_batch_comes_whole_and_the_others_within_the_limits() {
+async fn only_the_first_batch_may_exceed_the_size_limits() {
     let (server, mut client) = start().await;
     server.topic("other");
     for _ in 0..3 {
@@ -126,7 +126,7 @@ async fn the_first_batch_comes_whole_and_the_others_within_the_limits() {
 }
 
 #[tokio::test]
-async fn a_poll_waits_for_a_record_and_holds_nobody_up() {
+async fn long_poll_wakes_on_append_without_blocking_others() {
     let (server, mut client) = start().await;
     let polling = client.send(11, &waiting("t", 0, 1, NEVER)).await;
     // The same thread of the runtime serves both connections.
@@ -137,7 +137,7 @@ async fn a_poll_waits_for_a_record_and_holds_nobody_up() {
 }
 
 #[tokio::test]
-async fn a_poll_ends_after_its_time() {
+async fn long_poll_ends_after_max_wait() {
     let (_server, mut client) = start().await;
     let began = Instant::now();
     let wait = Duration::from_millis(150);
@@ -147,7 +147,7 @@ async fn a_poll_ends_after_its_time() {
 }
 
 #[tokio::test]
-async fn a_poll_waits_until_there_is_enough() {
+async fn long_poll_waits_for_min_bytes() {
     let (server, mut client) = start().await;
     let mut writer = server.client().await;
     writer.produce(9, "t", large(1_000)).await;
@@ -163,7 +163,7 @@ async fn a_poll_waits_until_there_is_enough() {
 }
 
 #[tokio::test]
-async fn there_is_enough_when_two_segments_have_it() {
+async fn min_bytes_is_satisfied_across_segments() {
     let (server, mut client) = start().await;
     client.produce(9, "t", large(1_000)).await;
     server.partition("t", 0).roll().unwrap();
@@ -175,7 +175,7 @@ async fn there_is_enough_when_two_segments_have_it() {
 /// The response exceeds the socket buffer and spans many files. A second response is queued after
 /// it.
 #[tokio::test]
-async fn an_answer_of_many_slices_arrives_whole_and_before_the_next() {
+async fn multi_slice_response_arrives_whole_and_in_order() {
     const PARTITIONS: i32 = 6;
     let (server, mut client) = start().await;
     server.topic_with("many", PARTITIONS, &[("max.message.bytes", "3000000")]);
@@ -232,7 +232,7 @@ async fn a_poll_of_many_partitions_wakes_for_any() {
 /// connection is closed. That client exceeds the in-flight limit, so the broker is not reading when
 /// it disconnects.
 #[tokio::test]
-async fn a_poll_ends_when_its_client_goes_away() {
+async fn long_poll_ends_when_the_client_disconnects() {
     let server = Server::start_with(|config| {
         config.limits.connections = 1;
         config.limits.in_flight = 1;

@@ -29,7 +29,7 @@ async fn holding(batches: &[&[i64]]) -> (Server, Client) {
 }
 
 #[tokio::test]
-async fn row_1_an_empty_partition_has_no_greatest_timestamp() {
+async fn row_1_empty_partition_has_no_max_timestamp() {
     let (_server, mut client) = holding(&[]).await;
     assert_eq!(client.found("t", MAX_TIMESTAMP).await, NOTHING);
     assert_eq!(client.found("t", EARLIEST).await.0, 0);
@@ -64,7 +64,7 @@ async fn row_4_three_batches() {
 }
 
 #[tokio::test]
-async fn row_5_truncation_takes_the_greatest_timestamp_away() {
+async fn row_5_truncation_removes_the_max_timestamp() {
     let timestamps: Vec<[i64; 1]> = (0..20).map(|timestamp| [timestamp]).collect();
     let batches: Vec<&[i64]> = timestamps.iter().map(<[i64; 1]>::as_slice).collect();
     let (server, mut client) = holding(&batches).await;
@@ -74,7 +74,7 @@ async fn row_5_truncation_takes_the_greatest_timestamp_away() {
 }
 
 #[tokio::test]
-async fn row_6_the_last_record_is_not_the_greatest() {
+async fn row_6_last_record_does_not_have_the_max_timestamp() {
     let (_server, mut client) = holding(&[&[0], &[1], &[2], &[3], &[4], &[6], &[5]]).await;
     assert_eq!(client.found("t", MAX_TIMESTAMP).await, (5, 6, 0));
     assert_eq!(client.found("t", LATEST).await, (7, -1, 0));
@@ -225,7 +225,7 @@ async fn row_28_a_new_leader_epoch_without_data() {
 }
 
 #[tokio::test]
-async fn row_29_every_version_answers_in_its_own_form() {
+async fn row_29_every_version_uses_its_own_response_format() {
     let (_server, mut client) = holding(&[&[100, 999, 200]]).await;
     for version in 1..=11 {
         let found = client.list_offset(version, "t", 150).await;
@@ -237,7 +237,7 @@ async fn row_29_every_version_answers_in_its_own_form() {
 }
 
 #[tokio::test]
-async fn row_30_the_greatest_timestamp_never_passes_the_last_record() {
+async fn row_30_max_timestamp_offset_is_the_last_record_not_the_end() {
     let timestamps: Vec<i64> = (0..=30).collect();
     let (_server, mut client) = holding(&[&timestamps]).await;
     assert_eq!(client.found("t", MAX_TIMESTAMP).await, (30, 30, 0));
@@ -266,7 +266,7 @@ async fn row_31_leader_epochs_are_fenced() {
 }
 
 #[tokio::test]
-async fn row_32_a_partition_named_twice() {
+async fn row_32_duplicate_partition_is_rejected() {
     let (_server, mut client) = holding(&[&[100]]).await;
     let twice = |timestamp| ListOffsetsPartition { timestamp, ..Default::default() };
     let once = ListOffsetsPartition { partition_index: 1, timestamp: -1, ..Default::default() };

@@ -63,14 +63,14 @@ async fn acks_0_has_no_answer() {
 }
 
 #[tokio::test]
-async fn acks_0_learns_of_an_error_by_the_end_of_the_connection() {
+async fn acks_0_error_closes_the_connection() {
     let (_server, mut client) = start().await;
     client.send(9, &produce("no-such-topic", 0, plain(&[1]))).await;
     assert_eq!(client.frame().await, None);
 }
 
 #[tokio::test]
-async fn acks_that_mean_nothing() {
+async fn invalid_acks_values_are_rejected() {
     let (server, mut client) = start().await;
     for acks in [2, -2, i16::MAX] {
         let refused = only(client.call(9, &produce("t", acks, plain(&[1]))).await);
@@ -95,7 +95,7 @@ async fn each_partition_has_its_own_outcome() {
 }
 
 #[tokio::test]
-async fn bad_batches_are_refused_and_leave_no_trace() {
+async fn invalid_batches_are_rejected_and_not_appended() {
     let (server, mut client) = start().await;
     server.topic_with("compact", 1, &[("cleanup.policy", "compact")]);
     let damaged = |at: usize| {
@@ -132,7 +132,7 @@ async fn bad_batches_are_refused_and_leave_no_trace() {
 }
 
 #[tokio::test]
-async fn requests_on_their_way_keep_their_order() {
+async fn pipelined_requests_keep_their_order() {
     let (_server, mut client) = start().await;
     let mut sent = Vec::new();
     for _ in 0..200 {
@@ -145,7 +145,7 @@ async fn requests_on_their_way_keep_their_order() {
 }
 
 #[tokio::test]
-async fn a_topic_can_be_written_in_the_breath_that_makes_it() {
+async fn produce_can_be_pipelined_after_create_topics() {
     let (_server, mut client) = start().await;
     let create = highwater_protocol::CreateTopicsRequest {
         topics: vec![highwater_protocol::CreatableTopic {
@@ -174,7 +174,7 @@ async fn zstd_needs_version_7() {
 
 /// Versions 0 to 2 are advertised but rejected, each in its own response format.
 #[tokio::test]
-async fn versions_of_old_are_refused() {
+async fn produce_versions_0_to_2_are_rejected() {
     let (_server, mut client) = start().await;
     for version in 0..=2_i16 {
         let mut body = BytesMut::new();
@@ -212,7 +212,7 @@ async fn versions_of_old_are_refused() {
 
 /// Rule L1: before the fsync, `acks=1` is acknowledged, `acks=all` is not, and readers see nothing.
 #[tokio::test]
-async fn acks_all_waits_for_the_disk_and_so_does_visibility() {
+async fn acks_all_and_visibility_wait_for_the_fsync() {
     let server = Server::without_flush().await;
     let partition = server.topic("t");
     let (mut writer, mut reader) = (server.client().await, server.client().await);
@@ -246,7 +246,7 @@ async fn producer_id(client: &mut Client, version: i16) -> i64 {
 }
 
 #[tokio::test]
-async fn producer_ids_are_never_given_twice() {
+async fn producer_ids_are_never_reused() {
     let (server, mut client) = start().await;
     let mut ids = Vec::new();
     for version in 0..=4 {
@@ -262,7 +262,7 @@ async fn producer_ids_are_never_given_twice() {
 }
 
 #[tokio::test]
-async fn an_idempotent_producer_may_send_again() {
+async fn idempotent_retry_is_deduplicated() {
     let (server, mut client) = start().await;
     let id = producer_id(&mut client, 4).await;
     let sequence = |epoch, sequence| {

@@ -84,7 +84,7 @@ async fn a_reader_at_read_committed_ends_at_the_last_stable_offset() {
 }
 
 #[tokio::test]
-async fn aborted_transactions_are_told_once() {
+async fn aborted_transaction_is_listed_once() {
     let server = Server::start().await;
     let partition = server.topic("t");
     let mut client = server.client().await;
@@ -103,7 +103,7 @@ async fn aborted_transactions_are_told_once() {
 }
 
 #[tokio::test]
-async fn a_reader_that_waits_is_woken_by_the_marker() {
+async fn transaction_marker_wakes_a_waiting_reader() {
     let server = Server::start().await;
     let partition = server.topic("t");
     put(&partition, part(7, 0, 1)).await;

@@ -130,7 +130,7 @@ async fn tries_everything(client: &mut Client, topic: &str) -> Told {
 }
 
 #[tokio::test]
-async fn each_grant_allows_what_kafka_says_and_nothing_else() {
+async fn each_grant_allows_exactly_its_kafka_operations() {
     use Told as T;
     let cases = [
         (vec![], T::NOTHING),
@@ -169,7 +169,7 @@ async fn an_administrator_may_do_everything() {
 
 /// A denied topic does not affect the other topics of the request.
 #[tokio::test]
-async fn what_is_allowed_is_done_beside_what_is_not() {
+async fn authorized_parts_of_a_request_still_succeed() {
     let server = TestUsers::new().with("ann", &["all topic mine"]).server().await;
     let (mine, theirs) = (server.topic("mine"), server.topic("theirs"));
     let mut client = client_of(&server, "ann").await;
@@ -204,7 +204,7 @@ async fn what_is_allowed_is_done_beside_what_is_not() {
 
 /// With `acks=0` there is no response, so closing the connection reports the error.
 #[tokio::test]
-async fn a_refusal_without_an_answer_ends_the_connection() {
+async fn denied_acks_0_produce_closes_the_connection() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     let partition = server.topic("shop");
     let mut client = client_of(&server, "ann").await;
@@ -214,7 +214,7 @@ async fn a_refusal_without_an_answer_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn topics_are_made_by_the_right_to_make_any_or_this_one() {
+async fn topic_creation_needs_create_on_the_cluster_or_the_topic() {
     let users = TestUsers::new()
         .with("any", &["create cluster"])
         .with("one", &["create topic a-*"])
@@ -233,7 +233,7 @@ async fn topics_are_made_by_the_right_to_make_any_or_this_one() {
 
 /// A request by topic id does not reveal that a hidden topic exists.
 #[tokio::test]
-async fn an_id_says_no_more_than_a_name() {
+async fn topic_id_does_not_reveal_an_unauthorized_topic() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     server.topic("shop");
     let topic_id = server.log.topic("shop").unwrap().id;
@@ -251,7 +251,7 @@ async fn an_id_says_no_more_than_a_name() {
 }
 
 #[tokio::test]
-async fn a_producer_id_is_for_who_may_write_somewhere() {
+async fn producer_id_requires_write_on_some_topic() {
     let users = TestUsers::new()
         .with("writer", &["write topic a"])
         .with("reader", &["read topic a"])
@@ -270,7 +270,7 @@ async fn a_producer_id_is_for_who_may_write_somewhere() {
 
 /// KIP-430: authorized operations are returned on request.
 #[tokio::test]
-async fn the_operations_that_are_shown_are_those_that_are_allowed() {
+async fn authorized_operations_match_the_grants() {
     let server = TestUsers::new().with("ann", &["read topic shop"]).server().await;
     server.topic("shop");
     let mut client = client_of(&server, "ann").await;
@@ -292,7 +292,7 @@ async fn the_operations_that_are_shown_are_those_that_are_allowed() {
 
 /// Rule A4: the server's internal topics are protected even without authentication.
 #[tokio::test]
-async fn an_open_listener_keeps_the_servers_own_topics() {
+async fn open_listener_protects_internal_topics() {
     let server = Server::start_with(|config| {
         config.access = std::sync::Arc::new(Access::open());
     })
@@ -316,7 +316,7 @@ async fn an_open_listener_keeps_the_servers_own_topics() {
 
 /// Rule R2: a trail has one writer, and only an administrator can change its owner.
 #[tokio::test]
-async fn a_topic_with_an_owner_is_written_by_nobody_else() {
+async fn owned_topic_rejects_other_writers() {
     let grants = ["all topic *"];
     let users = TestUsers::new().with("ann", &grants).with("admin", &[]);
     let closed = users.server().await;

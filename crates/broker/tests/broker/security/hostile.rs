@@ -40,7 +40,7 @@ async fn is_closed(server: &Server, sent: &[u8]) {
 }
 
 #[tokio::test]
-async fn what_is_no_request_closes_its_connection() {
+async fn garbage_input_closes_its_connection() {
     let server = Server::start().await;
     is_closed(&server, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     is_closed(&server, &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03, 0x5a])
@@ -66,7 +66,7 @@ async fn apis_and_versions_that_are_not_offered_close_their_connection() {
 }
 
 #[tokio::test]
-async fn a_length_above_the_limit_is_refused_before_its_bytes_come() {
+async fn oversized_frame_is_rejected_before_its_body_arrives() {
     let server = Server::start().await;
     for (length, key, version) in [
         (i32::MAX, ApiKey::Produce as i16, 9),
@@ -81,7 +81,7 @@ async fn a_length_above_the_limit_is_refused_before_its_bytes_come() {
 }
 
 #[tokio::test]
-async fn half_a_frame_stalls_for_a_while_and_not_for_ever() {
+async fn partial_frame_times_out() {
     let server =
         Server::start_with(|config| config.limits.stall = Duration::from_millis(100)).await;
     is_closed(&server, &[0]).await;
@@ -96,7 +96,7 @@ async fn a_silent_connection_is_closed() {
 }
 
 #[tokio::test]
-async fn bodies_of_noise_never_do_more_than_close_their_connection() {
+async fn random_bodies_at_most_close_their_connection() {
     let server = Server::start().await;
     server.topic("t");
     let mut noise = 0x9e37_79b9_7f4a_7c15_u64;
@@ -128,7 +128,7 @@ async fn bodies_of_noise_never_do_more_than_close_their_connection() {
 }
 
 #[tokio::test]
-async fn two_hundred_slow_connections_hold_nobody_up() {
+async fn two_hundred_slow_connections_do_not_block_others() {
     let server = Server::start_with(|config| config.limits.stall = NEVER).await;
     let mut slow = Vec::new();
     for index in 0..200_u8 {
@@ -143,7 +143,7 @@ async fn two_hundred_slow_connections_hold_nobody_up() {
 }
 
 #[tokio::test]
-async fn more_clients_than_may_be_are_turned_away() {
+async fn connections_above_the_limit_are_rejected() {
     let server = Server::start_with(|config| config.limits.connections = 2).await;
     let mut first = server.client().await;
     let mut second = server.client().await;
@@ -157,7 +157,7 @@ async fn more_clients_than_may_be_are_turned_away() {
 
 /// Connections that send nothing or a partial request are evicted in favour of new ones.
 #[tokio::test]
-async fn who_asks_nothing_makes_room() {
+async fn connection_without_a_request_is_evicted() {
     let server = Server::start_with(|config| config.limits.connections = 4).await;
     let mut client = server.client().await;
     client.call(9, &MetadataRequest::default()).await;
@@ -174,7 +174,7 @@ async fn who_asks_nothing_makes_room() {
 
 /// A slow reader cannot hold a response's memory indefinitely.
 #[tokio::test]
-async fn who_sips_at_an_answer_is_cut_off() {
+async fn slow_reader_is_disconnected() {
     let server = Server::start_with(|config| {
         config.limits.stall = Duration::from_millis(500);
         config.limits.bytes_per_second = 100 << 20;
@@ -197,7 +197,7 @@ async fn who_sips_at_an_answer_is_cut_off() {
 /// A client that does not read its responses is disconnected and its memory is released. Another
 /// client can then get an equally large response.
 #[tokio::test]
-async fn who_takes_no_answer_is_cut_off() {
+async fn client_that_reads_nothing_is_disconnected() {
     let server = Server::start_with(|config| {
         config.limits.stall = Duration::from_millis(200);
         config.limits.memory_bytes = 48 << 20;
@@ -230,7 +230,7 @@ async fn who_takes_no_answer_is_cut_off() {
 
 /// Without deduplication, one request could repeat a topic's whole partition list a thousand times.
 #[tokio::test]
-async fn what_is_named_a_thousand_times_is_answered_once() {
+async fn repeated_names_are_answered_once() {
     const TIMES: usize = 1000;
     let server = Server::start().await;
     server.topic_with("t", 100, &[]);
@@ -271,7 +271,7 @@ async fn what_is_named_a_thousand_times_is_answered_once() {
 /// The coordinators' topics store names with a 16-bit length. A longer name would be truncated, so
 /// after a restart its acknowledged state would be lost or belong to another name.
 #[tokio::test]
-async fn a_name_that_cannot_be_stored_is_refused() {
+async fn name_too_long_to_store_is_rejected() {
     let server = Server::start().await;
     server.topic("t");
     let mut client = server.client().await;
@@ -322,7 +322,7 @@ fn protocol(name: &str) -> JoinGroupRequestProtocol {
 
 /// One request with long lists must not block all groups.
 #[tokio::test]
-async fn long_lists_take_no_long_time() {
+async fn long_lists_are_processed_quickly() {
     let server = Server::start().await;
     let mut client = server.client().await;
     let member = MemberIdentity { member_id: "m".to_owned(), ..Default::default() };

@@ -24,7 +24,7 @@ async fn is_closed(mut client: Client) {
 }
 
 #[tokio::test]
-async fn a_right_password_lets_in() {
+async fn correct_password_logs_in() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     let mut client = server.client().await;
     let versions = client
@@ -44,7 +44,7 @@ async fn a_right_password_lets_in() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_and_a_user_that_is_not_there_are_refused_alike_and_late() {
+async fn wrong_password_and_unknown_user_fail_alike_after_a_delay() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     let mut told = Vec::new();
     for (name, password) in [("ann", "wrong horse"), ("bob", PASSWORD), ("highwater", PASSWORD)] {
@@ -63,7 +63,7 @@ async fn a_wrong_password_and_a_user_that_is_not_there_are_refused_alike_and_lat
 }
 
 #[tokio::test]
-async fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
+async fn unsupported_mechanism_gets_the_list_of_supported_ones() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     let mut client = server.client().await;
     let (code, offered) = client.handshake("GSSAPI").await;
@@ -73,7 +73,7 @@ async fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
 }
 
 #[tokio::test]
-async fn whatever_else_comes_before_the_login_ends_the_connection() {
+async fn other_requests_before_login_close_the_connection() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     let mut client = server.client().await;
     client.try_send(9, &MetadataRequest::default()).await;
@@ -97,7 +97,7 @@ async fn whatever_else_comes_before_the_login_ends_the_connection() {
 
 /// Clients before Kafka 1.0 send SASL messages without request headers (KIP-152).
 #[tokio::test]
-async fn messages_without_headers() {
+async fn raw_sasl_messages_are_accepted_after_handshake_v0() {
     let server = TestUsers::new().with("ann", &[]).server().await;
     for (password, good) in [(PASSWORD, true), ("wrong horse", false)] {
         let mut client = server.client().await;
@@ -116,7 +116,7 @@ async fn messages_without_headers() {
 }
 
 #[tokio::test]
-async fn who_has_to_log_in_again_does_so_in_time_and_as_the_same() {
+async fn reauthentication_must_be_timely_and_by_the_same_user() {
     let lifetime = Duration::from_millis(600);
     let users = TestUsers::new().with("ann", &[]).with("bob", &[]);
     let server = users.server_with(|config| config.sasl.lifetime = Some(lifetime)).await;
@@ -142,7 +142,7 @@ async fn who_has_to_log_in_again_does_so_in_time_and_as_the_same() {
 }
 
 #[tokio::test]
-async fn who_fails_too_often_is_put_off() {
+async fn repeated_login_failures_are_throttled() {
     let users = TestUsers::new().with("ann", &[]);
     let server = users.server_with(|config| config.sasl.failure_delay = Duration::ZERO).await;
     let mut put_off = false;
@@ -171,7 +171,7 @@ async fn who_fails_too_often_is_put_off() {
 
 /// Concurrent guesses get no more attempts than sequential ones.
 #[tokio::test]
-async fn who_guesses_over_many_connections_at_once_is_put_off_as_soon() {
+async fn concurrent_password_guesses_are_throttled() {
     let users = TestUsers::new().with("ann", &[]);
     let server = users.server_with(|config| config.sasl.failure_delay = Duration::ZERO).await;
     let mut clients = Vec::new();
@@ -211,7 +211,7 @@ async fn a_large_frame_before_the_login_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn noise_in_a_login_never_does_more_than_end_its_connection() {
+async fn random_login_messages_at_most_close_their_connection() {
     let users = TestUsers::new().with("ann", &[]);
     let server = users.server_with(|config| config.sasl.failure_delay = Duration::ZERO).await;
     let mut noise = 0x9e37_79b9_7f4a_7c15_u64;
@@ -247,7 +247,7 @@ async fn noise_in_a_login_never_does_more_than_end_its_connection() {
 
 /// Unauthenticated connections are evicted for new ones, and time out.
 #[tokio::test]
-async fn who_does_not_log_in_keeps_no_place() {
+async fn unauthenticated_connections_are_evicted_and_time_out() {
     let users = TestUsers::new().with("ann", &[]);
     let few = |config: &mut BrokerConfig| {
         config.limits.connections = 8;
@@ -267,7 +267,7 @@ async fn who_does_not_log_in_keeps_no_place() {
 }
 
 #[tokio::test]
-async fn one_address_takes_no_more_than_its_places() {
+async fn connections_per_address_are_limited() {
     let server = Server::start_with(|config| config.limits.connections_per_address = 2).await;
     let mut first = server.client().await;
     let mut second = server.client().await;
@@ -291,7 +291,7 @@ async fn one_address_takes_no_more_than_its_places() {
 
 /// A removed user loses all access, and that user's open connections are closed.
 #[tokio::test]
-async fn a_user_that_is_removed_is_out_at_once() {
+async fn removed_user_loses_access_immediately() {
     let users = TestUsers::new().with("ann", &["describe topic *"]);
     let access = users.access();
     let server = users.server_with(|config| config.access = std::sync::Arc::clone(&access)).await;

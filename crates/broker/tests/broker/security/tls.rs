@@ -41,7 +41,7 @@ async fn is_answered(server: &Server, connector: &TlsConnector) -> bool {
 }
 
 #[tokio::test]
-async fn records_go_in_and_out() {
+async fn records_are_produced_and_fetched_over_tls() {
     let folder = Folder::new(&Authority::new("ca"));
     let server = with_tls(&folder).await;
     server.topic_with("t", 1, &[("max.message.bytes", "6000000")]);
@@ -57,7 +57,7 @@ async fn records_go_in_and_out() {
 }
 
 #[tokio::test]
-async fn who_trusts_another_authority_does_not_stay() {
+async fn client_that_trusts_another_ca_fails_the_handshake() {
     let (folder, other) = (Folder::new(&Authority::new("ca")), Folder::new(&Authority::new("x")));
     let server = with_tls(&folder).await;
     assert!(secured(&server, &connector(&other.ca(), None, false)).await.is_err());
@@ -65,7 +65,7 @@ async fn who_trusts_another_authority_does_not_stay() {
 }
 
 #[tokio::test]
-async fn without_tls_on_a_port_with_it_and_the_other_way_round_the_connection_ends() {
+async fn tls_and_plaintext_mismatch_closes_the_connection() {
     let folder = Folder::new(&Authority::new("ca"));
     let server = with_tls(&folder).await;
     let mut plaintext = server.client().await;
@@ -80,7 +80,7 @@ async fn without_tls_on_a_port_with_it_and_the_other_way_round_the_connection_en
 }
 
 #[tokio::test]
-async fn a_handshake_that_does_not_come_is_given_up() {
+async fn incomplete_handshake_times_out() {
     let folder = Folder::new(&Authority::new("ca"));
     let server = Server::start_with(|config| {
         config.tls = Some(folder.tls(ignored));
@@ -136,7 +136,7 @@ async fn a_client_certificate_names_its_user() {
 }
 
 #[tokio::test]
-async fn without_a_good_certificate_nobody_gets_in_where_one_is_required() {
+async fn required_client_certificate_must_be_valid() {
     let authority = Authority::new("ca");
     let folder = Folder::new(&authority);
     let server = Server::start_with(|config| {
@@ -161,7 +161,7 @@ async fn shown(server: &Server, folder: &Folder) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_is_replaced_under_load_and_a_bad_one_is_not_taken() {
+async fn certificate_reloads_under_load_and_invalid_files_are_ignored() {
     let authority = Authority::new("ca");
     let folder = Folder::new(&authority);
     let tls = folder.tls(ignored);
@@ -226,7 +226,7 @@ async fn a_certificate_is_replaced_under_load_and_a_bad_one_is_not_taken() {
 }
 
 #[test]
-fn files_that_cannot_be_used_are_refused_by_name() {
+fn unusable_tls_file_errors_name_the_file() {
     let authority = Authority::new("ca");
     let folder = Folder::new(&authority);
     let load = || {
@@ -259,7 +259,7 @@ fn files_that_cannot_be_used_are_refused_by_name() {
 
 /// Rule A2.
 #[tokio::test]
-async fn beyond_loopback_takes_tls_and_a_login() {
+async fn non_loopback_address_requires_tls_and_authentication() {
     let folder = Folder::new(&Authority::new("ca"));
     let users = TestUsers::new().with("ann", &[]);
     for (tls, login, good) in

@@ -92,17 +92,17 @@ mod tests {
     }
 
     #[test]
-    fn without_members_ever_from_the_commit() {
+    fn offset_of_a_group_that_never_had_members_expires_from_its_commit() {
         assert_eq!(goes_at(&Group::new(at(50)), &offsets(30, None)), Some(130));
     }
 
     #[test]
-    fn without_members_any_more_from_when_the_last_one_went() {
+    fn offset_of_an_empty_group_expires_from_when_it_became_empty() {
         assert_eq!(goes_at(&group(GroupState::Empty, Some(&[])), &offsets(30, None)), Some(300));
     }
 
     #[test]
-    fn with_members_only_where_nobody_is_subscribed() {
+    fn active_group_expires_only_offsets_of_unsubscribed_topics() {
         let other = group(GroupState::Stable, Some(&["u"]));
         assert_eq!(goes_at(&other, &offsets(30, None)), Some(130));
         assert_eq!(goes_at(&group(GroupState::Stable, Some(&["t"])), &offsets(30, None)), None);
@@ -112,13 +112,13 @@ mod tests {
     }
 
     #[test]
-    fn when_its_client_said() {
+    fn client_supplied_expiry_time_takes_precedence() {
         let empty = group(GroupState::Empty, Some(&[]));
         assert_eq!(goes_at(&empty, &offsets(30, Some(77))), Some(77));
     }
 
     #[test]
-    fn not_under_an_open_transaction() {
+    fn offset_with_a_pending_transactional_commit_does_not_expire() {
         let mut offsets = offsets(30, None);
         let pending = offsets.get("t", 0).cloned();
         if let Some(pending) = pending {

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_of_a_transaction_counts_once_it_is_committed() {
+    fn transactional_offset_takes_effect_on_commit() {
         let mut offsets = Offsets::default();
         offsets.put("t", 0, offset(1, 10));
         offsets.put_pending(7, "t", 0, offset(2, 11));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_written_after_those_of_a_transaction_outlives_its_end() {
+    fn later_plain_commit_wins_over_an_earlier_transactional_one() {
         let mut offsets = Offsets::default();
         offsets.put_pending(7, "t", 0, offset(1, 10));
         offsets.put("t", 0, offset(2, 11));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_takes_no_memory() {
+    fn removed_offsets_release_their_memory() {
         let mut offsets = Offsets::default();
         offsets.put("t", 0, offset(5, 1));
         offsets.put("t", 0, offset(9, 2));

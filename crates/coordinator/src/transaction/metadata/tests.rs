@@ -383,7 +383,7 @@ fn open_anywhere(partitions: &[Vec<Entry>]) -> Option<u64> {
 }
 
 #[test]
-fn any_history_keeps_a_transaction_whole() {
+fn transactions_are_atomic_in_any_history() {
     let mut runner = proptest::test_runner::TestRunner::new(highwater_testkit::config(1000));
     let commits = std::cell::Cell::new(0);
     let histories = prop::collection::vec(op(), 1..120);
@@ -431,7 +431,7 @@ fn each_init_raises_the_epoch_and_fences_the_one_before() {
 
 /// KIP-360.
 #[test]
-fn a_producer_that_resumes_is_answered_the_same_twice() {
+fn retried_epoch_bump_returns_the_same_producer() {
     let old = Producer { id: 7, epoch: 4 };
     let raised = at_epoch(4).init(init(Some(old)), no_id).unwrap();
     assert_eq!(raised.producer.epoch, 5);
@@ -449,7 +449,7 @@ fn a_producer_that_resumes_is_answered_the_same_twice() {
 }
 
 #[test]
-fn used_up_epochs_bring_a_new_producer_id() {
+fn exhausted_epochs_allocate_a_new_producer_id() {
     let last = at_epoch(i16::MAX - 1);
     let next = last.init(init(None), || Ok(8)).unwrap();
     assert_eq!(next.producer, Producer { id: 8, epoch: 0 });
@@ -540,7 +540,7 @@ fn a_partition_is_verified_while_its_transaction_is_open() {
 }
 
 #[test]
-fn a_transaction_times_out_and_an_id_grows_old() {
+fn transaction_times_out_and_only_an_idle_id_expires() {
     let ongoing = at_epoch(1).add([partition(0)].into(), 100).unwrap().unwrap();
     assert!(!ongoing.is_timed_out(100 + i64::from(TIMEOUT)));
     assert!(ongoing.is_timed_out(101 + i64::from(TIMEOUT)));

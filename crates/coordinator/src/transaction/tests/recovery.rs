@@ -61,7 +61,7 @@ async fn described(coordinator: &Coordinator) -> TransactionMetadata {
 
 /// A crash between the decision and the markers: they are written at the next start.
 #[tokio::test]
-async fn what_was_decided_is_carried_out_after_a_crash() {
+async fn decided_transaction_is_completed_after_a_crash() {
     for result in [TransactionResult::Commit, TransactionResult::Abort] {
         let dir = tempfile::tempdir().unwrap();
         let log = open(dir.path()).await;
@@ -148,7 +148,7 @@ async fn a_retried_commit_gets_the_same_producer_after_each_crash() {
 }
 
 #[tokio::test]
-async fn an_answer_stands_after_a_crash_at_any_time() {
+async fn confirmed_state_survives_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).await;
     log.create_topic("a", 1, TopicConfig::default()).unwrap();
@@ -180,7 +180,7 @@ async fn an_answer_stands_after_a_crash_at_any_time() {
 
 /// An idle id expires, also on disk. An id with an open transaction does not.
 #[tokio::test]
-async fn an_idle_id_is_forgotten_for_good() {
+async fn idle_id_expires_permanently() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path()).await;
     log.create_topic("a", 1, TopicConfig::default()).unwrap();

@@ -519,12 +519,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_definition_holds_together() {
+    fn command_line_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn one_task_is_restarted_or_those_that_failed() {
+    fn restart_rejects_task_together_with_only_failed() {
         let parsed = |flags: &[&str]| {
             Cli::try_parse_from([&["highwater", "connector", "restart", "a"][..], flags].concat())
         };
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_an_offset_needs_something_to_set() {
+    fn offsets_set_requires_a_field_or_target() {
         assert!(Cli::try_parse_from(["highwater", "offsets", "set", "shop"]).is_err());
         assert!(Cli::try_parse_from(["highwater", "offsets", "set", "shop", "lsn=0/1"]).is_ok());
     }

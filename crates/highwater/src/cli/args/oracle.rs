@@ -195,7 +195,7 @@ mod tests {
     use crate::cli::args::Cli;
 
     #[test]
-    fn an_scn_needs_a_reason_and_goes_with_no_field() {
+    fn scn_requires_a_reason_and_conflicts_with_fields() {
         let is_taken = |flags: &str| {
             Cli::try_parse_from(format!("highwater offsets set shop {flags}").split(' ')).is_ok()
         };

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_unsupported_is_named() {
+    fn missing_or_unsupported_url_part_is_named() {
         assert!(keys("postgres://h/d").unwrap_err().contains("no user"));
         assert!(keys("postgres://u@h").unwrap_err().contains("no database"));
         assert!(keys("postgres://u@h/d?sslmod=require").unwrap_err().contains("sslmod;"));

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_set_and_taken_out() {
+    fn patch_sets_and_removes_keys() {
         let words = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
         let patch = patched(&words(&["topic=a=b", "empty="]), &words(&["gone"])).unwrap();
         assert_eq!(json!(patch), json!({ "topic": "a=b", "empty": "", "gone": null }));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_that_is_wrong_is_told() {
+    fn every_configuration_error_is_reported() {
         let key =
             |name: &str, errors: Value| json!({ "value": { "name": name, "errors": errors } });
         let verdict = |second| json!({ "configs": [key("a", json!([])), key("b", second)] });
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_each_form_is_one_connector() {
+    fn all_file_formats_yield_the_same_connector() {
         let dir = tempfile::tempdir().unwrap();
         let read = |name: &str, text: &str| {
             let file = dir.path().join(name);

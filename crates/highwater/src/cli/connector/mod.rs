@@ -195,14 +195,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connector_that_drains_is_not_said_to_be_stopped() {
+    fn draining_connector_is_not_reported_as_stopped() {
         let said = |state: &str| stopped("a", &json!({ "connector": { "state": state } }));
         assert_eq!(said("STOPPED"), "stopped");
         assert!(said("RUNNING").starts_with("stopping, but still RUNNING"), "{}", said("RUNNING"));
     }
 
     #[test]
-    fn a_sink_that_is_deleted_leaves_no_source_behind() {
+    fn deleting_a_sink_does_not_mention_a_source() {
         assert!(deleted(&json!({ "type": "source" })).contains("replication slot"));
         let said = deleted(&json!({ "type": "sink" }));
         assert!(said.contains("offsets of its group") && !said.contains("source"), "{said}");

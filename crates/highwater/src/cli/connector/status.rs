@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_tasks_the_one_that_does_not_run_is_told() {
+    fn failed_task_is_reported_in_preference_to_running_ones() {
         let task = |id, state, says: &str| task_of(id, state, json!({ "activity": says }));
         let two = |second| json!({ "tasks": [task(0, "RUNNING", "reads"), second] });
         let shown = |status: Value| (running(&status), doing(&status));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_several_tasks_is_shown_with_where_it_runs_and_what_is_wrong() {
+    fn each_task_is_shown_with_its_worker_and_error() {
         let status = json!({
             "connector": { "state": "RUNNING", "worker_id": "w0:1" },
             "tasks": [task_of(0, "RUNNING", json!({ "activity": "reads" })), task_of(1, "FAILED", failed())],
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_that_failed_itself_says_what_to_do() {
+    fn failed_connector_shows_its_own_error_and_remedy() {
         let connector = json!({ "state": "FAILED", "worker_id": "w:1", "highwater": failed() });
         for tasks in [json!([]), json!([task_of(0, "UNASSIGNED", json!({ "activity": "waits" }))])]
         {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_offsets_each_is_shown_with_its_partition() {
+    fn multiple_offsets_are_shown_with_their_partitions() {
         let entry =
             |partition: usize| json!({ "partition": { "p": partition }, "offset": { "o": 5 } });
         let shown = |number| lines(positions("a", &(0..number).map(entry).collect()));
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_is_listed_where_nobody_reads_it_or_it_is_too_much() {
+    fn source_retention_is_listed_only_if_unread_or_excessive() {
         let hold = |pressing| json!({ "says": "slot a holds 7 bytes", "pressing": pressing });
         let listed = |status: Value| row("a", &json!({ "status": status }))[4].clone();
         assert_eq!(listed(status("RUNNING", hold(false))), "reads");

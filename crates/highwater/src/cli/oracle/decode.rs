@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn each_line_has_an_answer_and_a_fault_stops_nothing() {
+    fn decoding_continues_after_an_invalid_line() {
         let input = concat!(
             r#"{"id":1,"sql":"delete from \"A\".\"B\" where \"K\" = '1'","op_code":2}"#,
             "\n\n{\n",

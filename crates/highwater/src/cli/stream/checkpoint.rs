@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_stored_is_loaded() {
+    fn stored_position_is_loaded() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("shop.pos");
         assert_eq!(load(&path).unwrap(), None);

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn malformed_or_conflicting_flags_are_rejected() {
         for flags in [&["--trail", "shop", "--set", "x"], &["--trail", "a", "--set", ".=1"]] {
             assert_eq!(body(flags).unwrap_err().exit, crate::error::Exit::Usage, "{flags:?}");
         }

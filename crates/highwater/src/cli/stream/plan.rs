@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn catching_up_counts_and_a_consumer_that_is_too_slow_never_does() {
+    fn catch_up_time_is_included_and_a_slow_consumer_never_catches_up() {
         let plan = |drain| {
             Plan::of(&Retention { drain_per_second: Some(drain), ..trail(168.0) }, &DAY_AND_A_HALF)
         };
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_that_comes_first_is_the_one_to_raise() {
+    fn advice_raises_the_limit_that_is_reached_first() {
         let small =
             Retention { limit_bytes: Some(3.6e6), topic: "shop".to_owned(), ..trail(168.0) };
         let plan = Plan::of(&small, &DAY_AND_A_HALF);

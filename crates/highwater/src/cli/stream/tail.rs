@@ -284,7 +284,7 @@ mod tests {
     use crate::cli::args::Cli;
 
     #[test]
-    fn chunks_make_up_their_record_also_after_a_connection_that_ended_among_them() {
+    fn chunks_are_reassembled_after_an_interrupted_record() {
         let mut chunks = String::new();
         let joined = [(0, "[1,"), (0, "[1,"), (1, "2]")].map(|(index, text)| {
             let chunk = serde_json::json!({"op_type": "CHUNK", "index": index, "last": index == 1, "text": text});
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn the_position_inside_of_a_cloud_event_is_followed() {
+    fn position_is_read_from_inside_a_cloud_event() {
         let api = api();
         let mut tail = tail(&api);
         tail.print(r#"[{"specversion":"1.0","data":{"pos":"a"}}]"#).unwrap();
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_printed_position_is_where_the_next_connection_begins() {
+    fn reconnect_begins_at_the_last_printed_position() {
         let api = api();
         let mut tail = tail(&api);
         let message = r#"[{"pos":"a"},{"pos":"b"},{"op_type":"SCHEMA"}]"#;
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_ending_that_would_come_again_ends_the_tail() {
+    fn only_a_non_retriable_error_ends_the_tail() {
         let ending = |retry: &str| {
             let ending = serde_json::json!({
                 "op_type": "ERROR", "close_code": 4016, "retry": retry,

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_its_key_and_what_changed() {
+    fn row_line_shows_key_and_changed_values() {
         let mut lines = lines();
         let mut line = |op, rest| lines.line(&row(op, rest)).unwrap();
         assert_eq!(
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_row_is_told_and_nothing_reaches_the_terminal_raw() {
+    fn non_row_records_are_shown_with_control_characters_escaped() {
         let mut lines = lines();
         let schema = json!({"$schema": "http://json-schema.org/draft-04/schema#", "id": "x"});
         assert_eq!(lines.line(&schema), None);

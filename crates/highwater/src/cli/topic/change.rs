@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_log_with_settings_of_ours_has_holds() {
+    fn only_the_embedded_log_supports_holds() {
         let setting = |name: &str| TopicSetting {
             name: name.to_owned(),
             value: Some("x".to_owned()),

@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_is_who_the_topic_says() {
+    fn owner_is_read_from_the_topic_setting() {
         let setting = |name: &str, value: &str| TopicSetting {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_too_old_is_named_and_the_others_answers_stand() {
+    fn outdated_leader_is_reported_and_other_partitions_are_printed() {
         let listed = ListedOffset { offset: 7, timestamp: 5, leader_epoch: Some(0) };
         let old = KafkaError::Unsupported { what: "it".to_owned() };
         let found = [(0, Err(old.clone())), (1, Ok(Some(listed))), (2, Err(old))];

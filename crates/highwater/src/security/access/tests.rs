@@ -71,7 +71,7 @@ fn basic(pair: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_password_a_token_and_a_certificate_let_in_and_the_role_decides() {
+async fn password_token_and_certificate_authenticate_and_roles_apply() {
     let Bench { http, token, _folder } = bench();
     let (ann, ops) = (basic("ann:s3cret of ann"), format!("Bearer {token}"));
     let get = |header: Option<&str>| request(Method::GET, "/connectors", header);
@@ -100,7 +100,7 @@ async fn a_password_a_token_and_a_certificate_let_in_and_the_role_decides() {
 }
 
 #[tokio::test]
-async fn a_server_speaks_for_others_and_nobody_else_does() {
+async fn only_servers_may_forward_requests_for_other_users() {
     let Bench { http, token, _folder } = bench();
     let bearer = format!("Bearer {token}");
     let asked = |subject: Option<&str>, behalf: &[&str], header: Option<&str>| {
@@ -138,7 +138,7 @@ async fn a_server_speaks_for_others_and_nobody_else_does() {
 }
 
 #[tokio::test]
-async fn who_is_known_by_the_connection_alone_is_told_to_the_worker() {
+async fn certificate_identity_is_passed_to_the_worker() {
     let Bench { http, token, _folder } = bench();
     let caller = async |request: &Request<Body>| {
         http.admit(Asking::of(request)).await.unwrap().and_then(|it| it.caller)
@@ -156,7 +156,7 @@ async fn who_is_known_by_the_connection_alone_is_told_to_the_worker() {
 }
 
 #[tokio::test]
-async fn who_says_nothing_or_something_wrong_is_asked_and_told_no_more() {
+async fn missing_or_invalid_credentials_are_rejected_without_details() {
     let Bench { http, token, _folder } = bench();
     let said = async |header: Option<&str>| admit(&http, &request(Method::GET, "/", header)).await;
     assert_eq!(said(None).await, Err(Denial::NoLogin));
@@ -187,7 +187,7 @@ async fn who_says_nothing_or_something_wrong_is_asked_and_told_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn guessing_is_slow_and_ends_in_being_turned_away() {
+async fn failed_logins_are_delayed_and_then_throttled() {
     let Bench { http, token, _folder } = bench();
     let guess = async |header: &str| admit(&http, &request(Method::GET, "/", Some(header))).await;
     let begun = tokio::time::Instant::now();
@@ -211,7 +211,7 @@ async fn guessing_is_slow_and_ends_in_being_turned_away() {
 }
 
 #[tokio::test]
-async fn many_guesses_at_once_are_counted_one_by_one() {
+async fn concurrent_guesses_do_not_bypass_the_throttle() {
     let Bench { http, .. } = bench();
     let guesses = (0..60).map(|_| {
         let request = request(Method::GET, "/", Some("Bearer hwt_wrong"));
@@ -224,7 +224,7 @@ async fn many_guesses_at_once_are_counted_one_by_one() {
 }
 
 #[tokio::test]
-async fn where_nobody_logs_in_all_are_let_in() {
+async fn all_requests_are_admitted_without_authentication() {
     let http = HttpAccess::new(Arc::new(Access::open()), SubjectRules::default(), Vec::new());
     for (method, path) in [(Method::DELETE, "/connectors/c"), (Method::PUT, "/nothing")] {
         assert_eq!(admit(&http, &request(method, path, None)).await, Ok(()), "{path}");

@@ -57,7 +57,7 @@ mod tests {
     use crate::settings::{self, ServerFlags};
 
     #[test]
-    fn folders_are_looked_at_with_each_file_and_its_keys() {
+    fn check_warns_of_missing_folders_and_invalid_connector_files() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         let path = |name: &str| at(name).display().to_string();

@@ -294,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_comes_first_and_each_grade_is_counted() {
+    fn report_sorts_by_severity_and_counts_each() {
         let finding = |severity| Finding::new(severity, "X", "w", "r", "d");
         let found = [Severity::Note, Severity::Error, Severity::Warning].map(finding);
         let report = report(found.to_vec());
@@ -304,13 +304,13 @@ mod tests {
     }
 
     #[test]
-    fn only_listeners_beyond_loopback_are_found() {
+    fn only_non_loopback_listeners_are_reported() {
         assert_eq!(of_listener("--http-listen", "127.0.0.1:1".parse().unwrap()), None);
         assert!(of_listener("--http-listen", "0.0.0.0:1".parse().unwrap()).is_some());
     }
 
     #[test]
-    fn after_a_cut_or_with_a_partition_offline_nobody_says_that_all_is_there() {
+    fn truncated_or_offline_partitions_are_not_reported_as_intact() {
         let said = |cut: &[&str], offline| {
             after_unclean(&cut.iter().map(|&name| name.to_owned()).collect::<Vec<_>>(), offline)
         };
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_told_before_it_is_reached() {
+    fn size_limit_is_reported_before_it_is_reached() {
         let found = |held: u64, free: u64| {
             of_limit(held << 20, Some(1000 << 20), free << 20)
                 .map(|found| (found.code.into_owned(), found.severity))
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_does_not_work_is_found() {
+    fn offline_partition_is_reported() {
         let fault = || LogError::Offline { partition: "a-0".to_owned(), reason: "r".to_owned() };
         assert_eq!(of_partition(PartitionState::Online, fault()), None);
         let finding = of_partition(PartitionState::Offline, fault()).unwrap();

@@ -83,14 +83,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_has_a_bound() {
+    async fn body_size_is_limited() {
         let bodies = Bodies::new();
         assert_eq!(gather(&bodies, LARGEST).await.unwrap().bytes.len(), LARGEST);
         assert_eq!(gather(&bodies, LARGEST + 1).await.unwrap_err(), Refusal::BodyTooLarge);
     }
 
     #[tokio::test]
-    async fn all_bodies_together_have_a_bound_that_small_ones_do_not_feel() {
+    async fn total_body_memory_is_limited_and_small_bodies_are_exempt() {
         let bodies = Bodies::new();
         let mut held = Vec::new();
         while let Ok(body) = gather(&bodies, LARGEST).await {

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_starts_answers_and_says_how_far_it_is() {
+    async fn starting_server_reports_its_progress() {
         let gate = Arc::new(Gate::new());
         let metrics = PrometheusBuilder::new().build_recorder().handle();
         let router = router(Arc::clone(&gate), metrics, Allowed::default(), open(), None);

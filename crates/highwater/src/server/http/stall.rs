@@ -112,14 +112,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_that_nobody_takes_ends() {
+    async fn write_times_out_when_the_peer_does_not_read() {
         let (mut guarded, _peer) = connected(Release::default()).await;
         let error = guarded.write_all(&vec![0; 64 << 20]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
-    async fn a_websocket_may_wait() {
+    async fn released_stream_has_no_write_timeout() {
         let release = Release::default();
         release.now();
         let (mut guarded, _peer) = connected(release).await;

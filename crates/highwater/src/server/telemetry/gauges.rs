@@ -254,13 +254,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn series_that_ended_are_left_out() {
+    fn nan_series_are_omitted() {
         let text = "# TYPE a gauge\na{topic=\"x NaN\"} 1\na{topic=\"y\"} NaN\n\nb 2\n";
         assert_eq!(without_ended(text), "# TYPE a gauge\na{topic=\"x NaN\"} 1\n\nb 2\n");
     }
 
     #[test]
-    fn a_topic_that_was_deleted_is_shown_no_more() {
+    fn deleted_topic_disappears_from_the_metrics() {
         let folder = tempfile::tempdir().unwrap();
         let fs = Arc::new(highwater_log::RealFileSystem);
         let log = Log::open(fs, folder.path(), highwater_log::LogConfig::default()).unwrap();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_system_says_of_the_process_is_read() {
+    fn process_memory_and_cpu_time_are_parsed() {
         assert_eq!(resident("Name:\tx\nVmRSS:\t    12 kB\n"), Some(12 * 1024));
         let stat = "7 (a b) c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0";
         assert_eq!(cpu_seconds(stat), Some(3.0));

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_begin_as_the_settings_say() {
+    fn initial_levels_come_from_the_settings() {
         let (levels, _) = levels("warn,highwater_worker=debug");
         let all = levels.all();
         assert_eq!(all[ROOT], Logger { level: LogLevel::Warn, last_modified: None });
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_names_whom_it_changed_and_reaches_the_filter() {
+    fn level_change_returns_the_changed_loggers_and_updates_the_filter() {
         let (levels, applied) = levels("info");
         assert_eq!(levels.set("highwater_log", LogLevel::Debug), ["highwater_log"]);
         assert!(applied.lock().contains("highwater_log=debug"), "{}", applied.lock());
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_is_set_below_its_part_and_goes_along_with_it() {
+    fn module_logger_can_be_set_and_follows_its_crate() {
         let (levels, applied) = levels("info");
         let module = "highwater_worker::runner";
         assert_eq!(levels.set(module, LogLevel::Trace), [module]);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn names_from_outside_are_paths_and_bounded() {
+    fn logger_names_are_validated_and_limited_in_number() {
         let (levels, applied) = levels("info");
         let long = format!("highwater::{}", "a".repeat(LONGEST));
         for name in ["highwater::a=trace,b", "highwater::[span]", "highwater::a b", &long] {

@@ -77,11 +77,11 @@ fn check_load(ledger: &Ledger, ending: &Ending, kills: u64) {
 }
 
 #[test]
-fn what_was_answered_and_shown_survives_kills_under_load() {
+fn acknowledged_and_read_records_survive_kills_under_load() {
     crash(End::Killed, 14);
 }
 
 #[test]
-fn what_was_answered_and_shown_survives_power_losses_under_load() {
+fn acknowledged_and_read_records_survive_power_losses_under_load() {
     crash(End::PowerLost, 6);
 }

@@ -58,7 +58,7 @@ fn until_copied(server: &Server, topic: &str, count: usize) {
 }
 
 #[test]
-fn a_full_log_is_named_everywhere_and_each_printed_remedy_ends_it() {
+fn full_log_is_reported_everywhere_and_each_printed_remedy_works() {
     for remedy in ["topic set TOPIC retention.ms=MS", "topic delete TOPIC --yes"] {
         let dir = tempfile::tempdir().unwrap();
         let server = start(&dir, "log.total_max_bytes = \"3000000\"");

@@ -33,7 +33,7 @@ fn topic(server: &Server) -> Value {
 }
 
 #[test]
-fn configurations_are_made_changed_and_checked_by_command() {
+fn commands_create_change_and_validate_configurations() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, server) = (dir.path(), Server::with_files(dir.path()));
     fs::write(dir.join("files/in.txt"), "line 1\n").unwrap();

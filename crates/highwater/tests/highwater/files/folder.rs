@@ -164,7 +164,7 @@ fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
 }
 
 #[test]
-fn a_server_that_is_killed_while_files_change_goes_on_with_them() {
+fn file_changes_are_applied_after_kills() {
     const LIVES: usize = 6;
     let place = Place::new();
     for life in 0..LIVES {
@@ -188,7 +188,7 @@ fn a_server_that_is_killed_while_files_change_goes_on_with_them() {
 }
 
 #[test]
-fn a_file_that_is_written_in_pieces_is_followed_in_whole() {
+fn file_written_in_pieces_is_applied_completely() {
     let place = Place::new();
     let server = place.server();
     let whole = format!(

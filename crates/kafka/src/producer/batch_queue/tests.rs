@@ -199,7 +199,7 @@ proptest! {
 }
 
 #[test]
-fn nothing_goes_past_a_batch_that_failed() {
+fn no_later_batch_is_sent_until_a_failed_one_is_retried() {
     let mut queue = queue();
     push(&mut queue, 1..=1);
     let (first, _) = next(&mut queue).unwrap();
@@ -218,7 +218,7 @@ fn nothing_goes_past_a_batch_that_failed() {
 
 /// Otherwise the broker could forget the oldest batch and reject its retry as out of order.
 #[test]
-fn no_batch_goes_out_five_behind_the_oldest_that_is_not_known_to_be_stored() {
+fn window_of_five_starts_at_the_oldest_unacknowledged_batch() {
     let mut queue = queue();
     push(&mut queue, 1..=40);
     let (first, _) = next(&mut queue).unwrap();
@@ -237,7 +237,7 @@ fn no_batch_goes_out_five_behind_the_oldest_that_is_not_known_to_be_stored() {
 }
 
 #[test]
-fn a_batch_that_is_too_large_makes_the_next_ones_smaller() {
+fn oversized_batch_is_split_and_lowers_the_size_limit() {
     let mut queue = queue();
     push(&mut queue, 1..=3);
     let (sequence, batch) = next(&mut queue).unwrap();
@@ -255,7 +255,7 @@ fn a_batch_that_is_too_large_makes_the_next_ones_smaller() {
 }
 
 #[test]
-fn the_records_of_both_books_are_parted_where_the_batch_is() {
+fn record_and_offset_runs_are_split_at_the_batch_boundary() {
     let runs = [run(Book::Records, 5, 2), run(Book::Offsets, 1, 1), run(Book::Records, 7, 3)];
     let [before, behind] = split(&runs, 4);
     assert_eq!(before, [runs[0].clone(), runs[1].clone(), run(Book::Records, 7, 1)]);
@@ -268,7 +268,7 @@ fn run(book: Book, first: u64, count: u64) -> Run {
 }
 
 #[test]
-fn a_batch_waits_to_grow_unless_it_is_full_or_hurried() {
+fn batch_lingers_unless_full_or_hurried() {
     let linger = Duration::from_secs(5);
     let mut queue = queue();
     let now = Instant::now();
@@ -307,7 +307,7 @@ fn only_a_light_flow_with_a_short_linger_skips_the_linger() {
 }
 
 #[test]
-fn a_silent_partition_begins_with_one_batch_alone() {
+fn idle_partition_starts_with_a_single_batch_in_flight() {
     let mut queue = queue();
     push(&mut queue, 1..=20);
     assert!(next(&mut queue).is_some());
@@ -318,7 +318,7 @@ fn a_silent_partition_begins_with_one_batch_alone() {
 }
 
 #[test]
-fn sequence_numbers_begin_again_behind_the_greatest() {
+fn sequence_numbers_wrap_to_zero() {
     assert_eq!(after(0, 3), 3);
     assert_eq!(after(i32::MAX, 1), 0);
     assert_eq!(after(i32::MAX - 1, 5), 3);

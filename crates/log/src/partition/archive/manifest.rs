@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_is_read_as_another_value() {
+    fn bit_flip_never_parses_as_a_different_manifest() {
         let manifest = manifest(vec![segment(0, 5), segment(5, 9)]);
         let bytes = sealed(&manifest);
         assert_eq!(parse::<TopicManifest>(Path::new("m"), &bytes).unwrap(), manifest);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_log_writes_is_refused() {
+    fn inconsistent_manifests_are_rejected() {
         let check = |manifest: &TopicManifest| manifest.check(Path::new("m")).is_ok();
         assert!(check(&manifest(vec![segment(0, 5), segment(7, 9)])), "an archive may have gaps");
         for segments in
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_run_begins_behind_the_last_gap() {
+    fn newest_run_starts_after_the_last_gap() {
         let run = |segments: &[(i64, i64)]| {
             let segments = segments.iter().map(|&(base, next)| segment(base, next)).collect();
             let manifest = manifest(segments);

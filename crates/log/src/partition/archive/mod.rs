@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_that_the_log_forgot_are_kept() {
+    fn merge_keeps_epochs_that_the_log_has_dropped() {
         assert_eq!(merged(&[(0, 0)], &[(0, 0), (1, 9)]), [(0, 0), (1, 9)]);
         assert_eq!(merged(&[(0, 0), (1, 9)], &[(1, 20), (2, 30)]), [(0, 0), (1, 9), (2, 30)]);
         assert_eq!(merged(&[(0, 0)], &[(3, 0)]), [(3, 0)]);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_point_comes_back_and_a_torn_one_is_none() {
+    fn recovery_point_round_trips_and_torn_content_is_rejected() {
         let text = to_text(120);
         assert_eq!(text.len(), DIGITS + 10);
         assert_eq!(parse(text.as_bytes()), Some(120));

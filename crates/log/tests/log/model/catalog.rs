@@ -69,7 +69,7 @@ fn a_missing_change_file_is_noticed() {
 }
 
 #[test]
-fn a_power_loss_takes_back_no_change_that_was_acknowledged() {
+fn power_loss_keeps_every_acknowledged_catalog_change() {
     // The changes are enough for a merge, and the last step merges too.
     for stop in 0..300 {
         let bench = large(stop.into());

@@ -290,7 +290,7 @@ fn open_batch(batch: &Batch) -> Vec<(i64, Sent)> {
 }
 
 #[test]
-fn no_history_of_passes_loses_what_nothing_has_replaced() {
+fn compaction_histories_lose_only_superseded_records() {
     for seed in crate::model::histories(highwater_testkit::cases(1000) / 4) {
         let run = std::panic::AssertUnwindSafe(|| History::new(seed).run(30 + seed % 120));
         assert!(std::panic::catch_unwind(run).is_ok(), "run it alone with HW_HISTORY={seed}");

@@ -42,7 +42,7 @@ fn batches(log: &Log) -> Option<usize> {
 }
 
 #[test]
-fn a_backup_is_there_once_it_is_done() {
+fn completed_backup_survives_power_loss() {
     let Bench { fs, log } = filled(7);
     log.backup(Path::new(BACKUP), &progress()).unwrap();
     drop(log);
@@ -52,7 +52,7 @@ fn a_backup_is_there_once_it_is_done() {
 }
 
 #[test]
-fn a_restored_folder_is_there_once_it_is_done() {
+fn restored_directory_survives_power_loss() {
     let Bench { fs, log } = filled(7);
     log.backup(Path::new(BACKUP), &progress()).unwrap();
     restore(Arc::new(fs.clone()), Path::new(BACKUP), Path::new(NEW), &progress()).unwrap();
@@ -64,7 +64,7 @@ fn a_restored_folder_is_there_once_it_is_done() {
 }
 
 #[test]
-fn an_interrupted_backup_leaves_the_one_before_and_goes_on() {
+fn interrupted_backup_keeps_the_previous_one_and_can_be_retried() {
     for (seed, stop) in (0..24).flat_map(|seed| (0..90).map(move |stop| (seed, stop))) {
         let context = format!("seed {seed}, stopped after {stop}");
         let bench = filled(seed);
@@ -101,7 +101,7 @@ fn an_interrupted_backup_leaves_the_one_before_and_goes_on() {
 }
 
 #[test]
-fn an_interrupted_restore_is_refused_or_whole() {
+fn interrupted_restore_is_rejected_or_complete() {
     let mut whole = 0;
     for (seed, stop) in (0..8).flat_map(|seed| (0..60).map(move |stop| (seed, stop))) {
         let Bench { fs, log } = filled(seed);
@@ -130,7 +130,7 @@ fn archived(fs: &ModelFs) -> Log {
 }
 
 #[test]
-fn what_retention_removed_is_in_the_archive_whenever_the_power_goes() {
+fn deleted_segments_are_in_the_archive_after_any_power_loss() {
     for (seed, stop) in (0..4).flat_map(|seed| (0..120).map(move |stop| (seed, stop))) {
         let fs = ModelFs::new(seed);
         let log = archived(&fs);
@@ -166,7 +166,7 @@ fn what_retention_removed_is_in_the_archive_whenever_the_power_goes() {
 }
 
 #[test]
-fn a_topic_whose_restore_was_interrupted_is_gone_and_can_come_again() {
+fn interrupted_topic_restore_is_cleaned_up_and_can_be_retried() {
     for (seed, stop) in (0..6).flat_map(|seed| (0..80).map(move |stop| (seed, stop))) {
         let bench = filled(seed);
         bench.log.backup(Path::new(BACKUP), &progress()).unwrap();

@@ -108,7 +108,7 @@ fn a_failed_sync_poisons_until_the_partition_reopens_itself() {
 }
 
 #[test]
-fn a_kill_does_not_make_a_failed_sync_good() {
+fn restart_does_not_trust_data_whose_sync_failed() {
     // After a failed fsync, the page cache serves data that is neither on disk nor dirty. A new
     // process must not treat it as durable.
     let bench = Bench::new(&[]);
@@ -125,7 +125,7 @@ fn a_kill_does_not_make_a_failed_sync_good() {
 }
 
 #[test]
-fn a_truncation_that_fails_keeps_no_more_than_was_synced() {
+fn failed_truncation_keeps_only_synced_records() {
     let bench = Bench::new(&[]);
     bench.put();
     bench.append().unwrap();
@@ -163,7 +163,7 @@ fn interrupted_starts(prepare: impl Fn(&Bench), log_ends: RangeInclusive<i64>) {
 }
 
 #[test]
-fn a_segment_of_a_failed_roll_does_not_come_back_behind_a_cut() {
+fn segment_of_a_failed_roll_does_not_reappear_after_truncation() {
     let prepare = |bench: &Bench| {
         bench.put();
         bench.append().unwrap();
@@ -178,7 +178,7 @@ fn a_segment_of_a_failed_roll_does_not_come_back_behind_a_cut() {
 }
 
 #[test]
-fn a_log_start_from_the_page_cache_is_safe_before_segments_go() {
+fn recovery_syncs_the_log_start_before_removing_segments() {
     let prepare = |bench: &Bench| {
         for _ in 0..3 {
             bench.put();
@@ -215,7 +215,7 @@ fn a_full_disk_leaves_the_partition_as_it_was() {
 }
 
 #[test]
-fn a_write_that_fails_half_way_is_taken_back() {
+fn partial_write_is_rolled_back() {
     let bench = Bench::new(&[("index.interval.bytes", "0")]);
     let dir = Path::new("/data/t-0");
     let name = |kind| dir.join(format!("00000000000000000000.{kind}"));
@@ -245,7 +245,7 @@ fn a_write_that_fails_half_way_is_taken_back() {
 }
 
 #[test]
-fn retention_does_not_take_back_a_log_start_that_could_not_be_completed() {
+fn retention_does_not_lower_a_log_start_whose_update_failed() {
     let bench = Bench::new(&[]);
     for _ in 0..4 {
         bench.put();
@@ -264,7 +264,7 @@ fn retention_does_not_take_back_a_log_start_that_could_not_be_completed() {
 }
 
 #[test]
-fn a_lost_snapshot_is_written_again_before_its_producers_can_be_forgotten() {
+fn lost_snapshot_is_rewritten_before_older_segments_are_deleted() {
     let bench = Bench::new(&[]);
     let numbered = |bench: &Bench| {
         let batch = entry::build(&mut Dice::new(1), 1, Some((9, 0, 0)), &[5]);
@@ -282,7 +282,7 @@ fn a_lost_snapshot_is_written_again_before_its_producers_can_be_forgotten() {
 }
 
 #[test]
-fn a_partition_that_the_disk_refused_at_start_comes_back_by_itself() {
+fn partition_reopens_itself_after_disk_errors_at_startup() {
     for refusals in 1..4 {
         let bench = Bench::new(&[]);
         bench.put();
@@ -325,7 +325,7 @@ fn a_directory_that_cannot_be_synced_is_not_opened() {
 }
 
 #[test]
-fn a_topic_that_was_half_made_or_half_removed_is_gone_after_the_start() {
+fn interrupted_topic_creation_or_deletion_is_cleaned_up() {
     for seed in 0..20 {
         for stop in 0..160 {
             half_made_and_half_removed(seed, stop);
@@ -364,7 +364,7 @@ fn half_made_and_half_removed(seed: u64, stop: u32) {
 }
 
 #[test]
-fn a_removal_from_the_page_cache_is_safe_before_folders_go() {
+fn recovery_syncs_a_topic_deletion_before_removing_folders() {
     for seed in 0..20 {
         for stop in 0..40 {
             let bench = Bench::seeded(seed, &[]);
@@ -388,7 +388,7 @@ fn a_removal_from_the_page_cache_is_safe_before_folders_go() {
 }
 
 #[test]
-fn nothing_is_shown_before_it_is_synced() {
+fn records_are_invisible_until_synced() {
     let bench = Bench::new(&[]);
     let partition = bench.partition();
     let mut watching = partition.watermarks();

@@ -20,7 +20,7 @@ fn check(log: &Log, context: &str) -> i32 {
 }
 
 #[test]
-fn a_topic_that_was_half_grown_has_what_it_had_or_all() {
+fn adding_partitions_is_atomic_under_power_loss() {
     for seed in 0..20 {
         for stop in 0..120 {
             let context = format!("seed {seed}, stopped after {stop}");
@@ -39,7 +39,7 @@ fn a_topic_that_was_half_grown_has_what_it_had_or_all() {
 }
 
 #[test]
-fn what_is_left_of_new_partitions_is_cleared_away_before_it_is_forgotten() {
+fn leftover_partition_folders_are_removed_before_their_catalog_entry() {
     for seed in 0..20 {
         for stop in 0..120 {
             let context = format!("seed {seed}, stopped after {stop}");

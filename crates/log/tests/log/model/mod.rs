@@ -44,7 +44,7 @@ fn history(seed: u64) {
 }
 
 #[test]
-fn no_history_loses_what_was_shown() {
+fn no_history_loses_visible_records() {
     let histories = histories(highwater_testkit::cases(1000));
     let next = AtomicU64::new(histories.start);
     let failed = Mutex::new(Vec::new());

@@ -173,31 +173,31 @@ fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize
 }
 
 #[test]
-fn a_pass_that_is_killed_leaves_the_old_or_the_new() {
+fn killed_pass_leaves_the_old_or_the_new_segments() {
     assert!(interrupted(1, None, ModelFs::kill) > 0, "all steps were reached");
 }
 
 #[test]
-fn a_pass_that_the_power_ends_leaves_the_old_or_the_new() {
+fn power_loss_during_a_pass_leaves_the_old_or_the_new_segments() {
     assert!(interrupted(8, None, |fs| fs.lose_power(Loss::Some)) > 0);
 }
 
 #[test]
-fn a_start_that_ends_a_swap_may_be_interrupted_as_well() {
+fn recovery_of_a_swap_survives_power_loss() {
     for again in 0..24 {
         interrupted(4, Some(again), |fs| fs.lose_power(Loss::Some));
     }
 }
 
 #[test]
-fn a_start_after_a_kill_removes_nothing_before_what_replaces_it_is_safe() {
+fn recovery_syncs_a_swap_before_removing_the_old_segments() {
     for again in 0..24 {
         interrupted(4, Some(again), ModelFs::kill);
     }
 }
 
 #[test]
-fn no_hole_is_safe_before_the_point_that_tells_it_from_damage() {
+fn compaction_point_is_durable_before_any_gap() {
     for seed in 0..64 {
         let bench = filled(seed);
         bench.fs.fail_dir_syncs(2);
@@ -211,7 +211,7 @@ fn no_hole_is_safe_before_the_point_that_tells_it_from_damage() {
 }
 
 #[test]
-fn what_a_pass_left_is_there() {
+fn completed_pass_survives_power_loss() {
     let bench = filled(3);
     assert_eq!(bench.log.run_compaction(NOW), 1);
     let Bench { fs, log } = bench;
@@ -225,7 +225,7 @@ fn what_a_pass_left_is_there() {
 }
 
 #[test]
-fn a_disk_that_is_full_or_refuses_a_sync_leaves_the_old_and_appends_go_on() {
+fn disk_errors_during_a_pass_lose_nothing_and_appends_continue() {
     for fault in 0..40u32 {
         let bench = filled(u64::from(fault));
         match fault % 4 {

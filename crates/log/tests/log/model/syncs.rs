@@ -54,12 +54,12 @@ fn left_without_power(bench: Bench) -> Result<usize, String> {
 }
 
 #[test]
-fn a_topic_is_there_once_it_was_made() {
+fn created_topic_survives_power_loss() {
     assert_eq!(left_without_power(Bench::new(&[])), Ok(0));
 }
 
 #[test]
-fn the_folders_above_a_new_one_are_there() {
+fn parents_of_a_new_data_directory_survive_power_loss() {
     let (fs, dir) = (ModelFs::new(7), Path::new("/srv/log/data"));
     let open = || Log::open(Arc::new(fs.clone()), dir, config()).unwrap();
     open().create_topic("t", 1, topic_config(&[])).unwrap();
@@ -68,7 +68,7 @@ fn the_folders_above_a_new_one_are_there() {
 }
 
 #[test]
-fn a_folder_that_was_made_for_the_log_is_there() {
+fn externally_created_data_directory_survives_power_loss() {
     let fs = ModelFs::new(7);
     fs.create_dir(Path::new(DIR)).unwrap();
     open(&fs).unwrap().create_topic("t", 1, topic_config(&[])).unwrap();
@@ -77,14 +77,14 @@ fn a_folder_that_was_made_for_the_log_is_there() {
 }
 
 #[test]
-fn what_was_flushed_is_there() {
+fn flushed_records_survive_power_loss() {
     let bench = Bench::new(&[]);
     bench.put();
     assert_eq!(left_without_power(bench), Ok(1));
 }
 
 #[test]
-fn what_a_roll_shows_is_there() {
+fn records_made_visible_by_a_roll_survive_power_loss() {
     let bench = Bench::new(&[]);
     bench.append().unwrap();
     bench.partition().roll().unwrap();
@@ -93,7 +93,7 @@ fn what_a_roll_shows_is_there() {
 }
 
 #[test]
-fn a_new_segment_is_there_with_what_was_flushed_into_it() {
+fn new_segment_and_its_flushed_records_survive_power_loss() {
     let bench = Bench::new(&[]);
     bench.put();
     bench.partition().roll().unwrap();
@@ -102,7 +102,7 @@ fn a_new_segment_is_there_with_what_was_flushed_into_it() {
 }
 
 #[test]
-fn the_indexes_of_a_closed_segment_are_there() {
+fn indexes_of_a_closed_segment_survive_power_loss() {
     let bench = Bench::new(&[("index.interval.bytes", "0")]);
     for time in 1..5 {
         let batch = entry::build(&mut Dice::new(1), 1, None, &[time]);
@@ -120,7 +120,7 @@ fn the_indexes_of_a_closed_segment_are_there() {
 }
 
 #[test]
-fn the_aborted_transactions_of_a_closed_segment_are_there() {
+fn aborted_transactions_of_a_closed_segment_survive_power_loss() {
     let bench = Bench::new(&[]);
     let partition = bench.partition();
     let mut batch = BatchBuilder::new(Compression::None).producer(9, 0, 0).transactional();
@@ -136,7 +136,7 @@ fn the_aborted_transactions_of_a_closed_segment_are_there() {
 }
 
 #[test]
-fn a_closed_log_is_on_disk_whole() {
+fn closed_log_survives_power_loss_unchanged() {
     let bench = Bench::new(&[]);
     let batch = entry::build(&mut Dice::new(1), 1, Some((9, 0, 0)), &[5]);
     bench.partition().append(batch, AppendOptions::client(NOW)).unwrap();
@@ -157,7 +157,7 @@ fn a_closed_log_is_on_disk_whole() {
 }
 
 #[test]
-fn a_mark_of_a_clean_end_does_not_come_back() {
+fn clean_shutdown_marker_does_not_reappear_after_power_loss() {
     let Bench { fs, log } = Bench::new(&[]);
     log.close().unwrap();
     drop(log);
@@ -167,7 +167,7 @@ fn a_mark_of_a_clean_end_does_not_come_back() {
 }
 
 #[test]
-fn a_producer_id_is_given_once() {
+fn producer_id_is_not_reused_after_power_loss() {
     let bench = Bench::new(&[]);
     let given = bench.log.next_producer_id().unwrap();
     let bench = bench.lose_power(Loss::All);
@@ -175,7 +175,7 @@ fn a_producer_id_is_given_once() {
 }
 
 #[test]
-fn an_epoch_of_an_unclean_start_is_given_once() {
+fn epoch_of_an_unclean_start_is_not_reused_after_power_loss() {
     let bench = Bench::new(&[("highwater.flush", "os")]);
     let bench = bench.kill();
     assert_eq!(bench.partition().watermarks_now().leader_epoch, 1);
@@ -184,7 +184,7 @@ fn an_epoch_of_an_unclean_start_is_given_once() {
 }
 
 #[test]
-fn what_a_start_shows_is_there() {
+fn records_made_visible_by_recovery_survive_power_loss() {
     let bench = Bench::new(&[]);
     bench.append().unwrap();
     let bench = bench.kill();
@@ -193,7 +193,7 @@ fn what_a_start_shows_is_there() {
 }
 
 #[test]
-fn a_segment_found_at_start_is_there_with_what_was_flushed_into_it() {
+fn recovered_segment_and_its_flushed_records_survive_power_loss() {
     for stop in 0..30 {
         let bench = Bench::new(&[]);
         bench.put();
@@ -227,7 +227,7 @@ fn interrupted(act: impl Fn(&Partition)) -> Result<(), String> {
 }
 
 #[test]
-fn what_is_cut_with_batches_behind_it_is_kept_aside_before_it_goes() {
+fn valid_batches_are_saved_durably_before_truncation() {
     let (log_file, aside) =
         ("/data/t-0/00000000000000000000.log", "/data/t-0/00000000000000000000.cut");
     let (log_file, aside) = (Path::new(log_file), Path::new(aside));
@@ -251,7 +251,7 @@ fn what_is_cut_with_batches_behind_it_is_kept_aside_before_it_goes() {
 }
 
 #[test]
-fn a_recovery_point_does_not_come_back_behind_a_cut() {
+fn recovery_point_does_not_reappear_after_truncation() {
     for (seed, stop) in (0..20).flat_map(|seed| (0..60).map(move |stop| (seed, stop))) {
         let bench = Bench::seeded(seed, &[]);
         for _ in 0..3 {
@@ -270,11 +270,11 @@ fn a_recovery_point_does_not_come_back_behind_a_cut() {
 }
 
 #[test]
-fn an_interrupted_cut_leaves_no_hole() {
+fn interrupted_truncation_leaves_no_gap() {
     assert_eq!(interrupted(|partition| _ = partition.truncate(1)), Ok(()));
 }
 
 #[test]
-fn an_interrupted_deletion_leaves_no_hole() {
+fn interrupted_deletion_leaves_no_gap() {
     assert_eq!(interrupted(|partition| _ = partition.delete_records(5)), Ok(()));
 }

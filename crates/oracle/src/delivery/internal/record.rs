@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_is_json_and_its_texts_are_bounded() {
+    fn object_is_valid_json_with_truncated_strings() {
         let long = "ä".repeat(LONGEST_TEXT + 1);
         let object = Object::default()
             .text("long", &long)

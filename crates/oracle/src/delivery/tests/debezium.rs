@@ -98,7 +98,7 @@ fn each_type_has_debeziums_format() {
 }
 
 #[test]
-fn a_value_that_a_mode_cannot_hold_is_an_error_that_names_only_the_column() {
+fn unrepresentable_value_error_names_only_the_column() {
     for (modes, declared, literal) in [
         (&[][..], "TIMESTAMP(9)", "TO_TIMESTAMP('9007-01-01 00:00:00')"),
         (&[], "INTERVAL DAY(2) TO SECOND(9)", "TO_DSINTERVAL('+00 00:00:00.90070001')"),

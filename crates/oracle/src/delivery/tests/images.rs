@@ -8,7 +8,7 @@ use crate::{Code, LobColumn, LobValue};
 const PLAIN: [&str; 4] = ["ID", "NAME", "PAY", "HIRED"];
 
 #[test]
-fn an_insert_letter_by_letter() {
+fn insert_record_matches_byte_for_byte() {
     let sql = r#"insert into "HR"."EMP"("ID","NAME","PAY","HIRED") values ('101','O''Brien','-.5',TO_DATE('2024-05-06 07:08:09', 'YYYY-MM-DD HH24:MI:SS'))"#;
     let record = record(&PLAIN, Verb::Insert, sql);
     let text = std::str::from_utf8(record.value.as_deref().unwrap()).unwrap();
@@ -33,7 +33,7 @@ fn an_insert_letter_by_letter() {
 }
 
 #[test]
-fn an_update_lays_what_was_set_over_what_was() {
+fn update_overlays_set_columns_on_the_before_image() {
     let sql = r#"update "HR"."EMP" set "PAY" = '2', "NAME" = NULL where "ID" = '101' and "NAME" = 'y' and "PAY" = '1.50' and "HIRED" IS NULL"#;
     let record = record(&PLAIN, Verb::Update, sql);
     assert_eq!(member(&record, "op"), r#""u""#);
@@ -50,7 +50,7 @@ fn a_column_that_the_redo_lacks_is_absent() {
 }
 
 #[test]
-fn a_delete_has_the_row_as_it_was() {
+fn delete_has_only_a_before_image() {
     let sql = r#"delete from "HR"."EMP" where "ID" = '101' and "NAME" IS NULL"#;
     let record = record(&PLAIN, Verb::Delete, sql);
     assert_eq!(member(&record, "op"), r#""d""#);
@@ -60,7 +60,7 @@ fn a_delete_has_the_row_as_it_was() {
 }
 
 #[test]
-fn columns_stand_in_the_tables_order() {
+fn columns_appear_in_table_order() {
     let sql = r#"insert into "HR"."EMP"("PAY","ID","NAME") values ('1','2','x')"#;
     let record = record(&PLAIN, Verb::Insert, sql);
     assert_eq!(member(&record, "after"), r#"{"ID":2,"NAME":"x","PAY":"1"}"#);
@@ -77,7 +77,7 @@ fn an_excluded_column_is_never_read() {
 }
 
 #[test]
-fn a_column_that_the_version_has_not_stops_even_beside_an_excluded_one() {
+fn unknown_column_fails_even_if_the_table_has_an_excluded_one() {
     for sql in [
         r#"insert into "HR"."EMP"("ID","COL 2") values ('1',HEXTORAW('c102'))"#,
         r#"insert into "HR"."EMP"("ID","secret") values ('1','hidden')"#,
@@ -96,7 +96,7 @@ fn a_column_that_the_version_has_not_stops_even_beside_an_excluded_one() {
 }
 
 #[test]
-fn a_text_that_does_something_else_stops() {
+fn mismatched_or_malformed_redo_sql_fails() {
     let delete = r#"delete from "HR"."EMP" where "ID" = '1'"#;
     let error = refusal(&PLAIN, Verb::Insert, delete);
     assert_eq!(error.code, Code::Decode);
@@ -107,7 +107,7 @@ fn a_text_that_does_something_else_stops() {
 }
 
 #[test]
-fn a_value_of_another_type_names_its_column_and_not_itself() {
+fn type_mismatch_error_names_the_column_but_not_the_value() {
     let sql = r#"insert into "HR"."EMP"("ID","HIRED") values ('1','secret')"#;
     let error = refusal(&PLAIN, Verb::Insert, sql);
     assert_eq!(error.code, Code::Decode);
@@ -135,7 +135,7 @@ fn states(unchanged: &[&str], unavailable: &[&str]) -> ColumnStates {
 }
 
 #[test]
-fn a_large_object_has_the_value_that_its_pieces_gave() {
+fn large_object_has_its_assembled_value() {
     let sql =
         r#"insert into "HR"."EMP"("ID","BODY","SCAN") values ('1',EMPTY_CLOB(),EMPTY_BLOB())"#;
     let plain = with_lobs(trail(), Verb::Insert, sql, Vec::new());
@@ -154,7 +154,7 @@ fn a_large_object_has_the_value_that_its_pieces_gave() {
 }
 
 #[test]
-fn a_large_object_without_a_value_is_named() {
+fn large_object_without_a_value_is_listed_in_column_states() {
     let sql = r#"update "HR"."EMP" set "BODY" = 'short' where "ID" = '1'"#;
     let record = with_lobs(trail(), Verb::Update, sql, Vec::new());
     assert_eq!(member(&record, "before"), r#"{"ID":1}"#);
@@ -167,7 +167,7 @@ fn a_large_object_without_a_value_is_named() {
 }
 
 #[test]
-fn large_objects_that_are_left_out_are_named_where_they_changed() {
+fn skipped_large_objects_are_unavailable_only_if_changed() {
     let skip = || Output { large: LargeObjects::LeftOut, ..trail() };
     let sql = r#"update "HR"."EMP" set "BODY" = 'short' where "ID" = '1'"#;
     let lobs = vec![lob("SCAN", LobValue::Unavailable)];
@@ -199,7 +199,7 @@ END;"#;
 }
 
 #[test]
-fn an_oversized_or_unknown_large_object_stops_unless_it_may_be_replaced() {
+fn oversized_lob_fails_without_placeholder_and_undecodable_always() {
     let sql = r#"update "HR"."EMP" set "BODY" = EMPTY_CLOB() where "ID" = '1'"#;
     let layouts = sample::layouts(vec![sample::version(&LARGE)]);
     let run = |output, value| {
@@ -219,7 +219,7 @@ fn an_oversized_or_unknown_large_object_stops_unless_it_may_be_replaced() {
 }
 
 #[test]
-fn a_made_up_row_id_is_not_shown() {
+fn synthetic_row_id_is_null() {
     let sql = r#"insert into "HR"."EMP"("ID") values ('1')"#;
     for (row_id, shown) in [
         (sample::ROW_ID, r#""AAAR9zAAHAAAACrAAB""#),

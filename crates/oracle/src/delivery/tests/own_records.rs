@@ -17,7 +17,7 @@ fn shown(record: &SourceRecord) -> (&str, Value, Value) {
 }
 
 #[test]
-fn heartbeats() {
+fn heartbeat_records_have_the_expected_format() {
     let server = json!({"server": "shop"});
     let start = Heartbeat { reason: HeartbeatReason::Start, resume: Scn(u64::MAX), mined_to: None };
     let record = delivery().heartbeat(&start, positions()(3), NOW_MS);
@@ -33,7 +33,7 @@ fn heartbeats() {
 }
 
 #[test]
-fn events() {
+fn ops_event_records_have_the_expected_format() {
     let sql = format!("create table t (x number) -- {}", "ä".repeat(3_000));
     let event = OpsEvent::new(OpsKind::DdlSeen, vec![("sql", sql.clone()), ("table", "T".into())]);
     let record = delivery().ops(&event, Some(Scn(7)), positions()(3), NOW_MS);
@@ -75,7 +75,7 @@ fn unsupported_row() -> RedoRow {
 }
 
 #[test]
-fn dead_letters_of_rows_and_transactions() {
+fn dead_letters_of_rows_and_transactions_have_the_expected_format() {
     let table = TableName { pdb: Some("PDB1".to_owned()), ..(*sample::table()).clone() };
     let key = json!({"server": "shop", "xid": "5.12.614"});
     let letter = DeadLetter::unsupported(&unsupported_row(), &table, false);
@@ -103,7 +103,7 @@ fn dead_letters_of_rows_and_transactions() {
 }
 
 #[test]
-fn topics_may_have_other_names() {
+fn internal_topic_names_can_be_overridden() {
     let mut topics = OwnTopics::of("shop");
     topics.ops = "elsewhere".into();
     let tables = TableTopics::Trail("shop".into());

@@ -65,7 +65,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn any_row_is_read_back(before in row(), after in row()) {
+    fn any_row_round_trips(before in row(), after in row()) {
         let set = |(name, value): (&str, Option<String>)| {
             format!("\"{name}\" = {}", value.unwrap_or_else(|| "NULL".to_owned()))
         };
@@ -84,7 +84,7 @@ proptest! {
     /// does not cover, with all parts of a change together.
     // dbz-2544
     #[test]
-    fn exactly_the_rest_comes_again(
+    fn restart_delivers_exactly_the_uncovered_changes(
         kinds in prop::collection::vec(0..4_u8, 1..7),
         is_trail in any::<bool>(),
         has_tombstones in any::<bool>(),
@@ -121,7 +121,7 @@ proptest! {
 
     /// Column names are user input too.
     #[test]
-    fn any_name_is_read_back(names in prop::collection::hash_set("[^\"\u{0}]{1,12}", 2..5)) {
+    fn any_column_name_round_trips(names in prop::collection::hash_set("[^\"\u{0}]{1,12}", 2..5)) {
         let names: Vec<String> = names.into_iter().collect();
         let mut version = sample::version(&["NAME", "NICK"]);
         let name = version.columns[0].clone();
@@ -140,7 +140,7 @@ proptest! {
 
     /// Arbitrary SQL causes no panic, and never yields both records and an error.
     #[test]
-    fn no_text_makes_it_panic(sql in ".{0,60}", locator in any::<bool>()) {
+    fn arbitrary_redo_sql_never_panics(sql in ".{0,60}", locator in any::<bool>()) {
         let mut change = change(Verb::Update, 0x20, &sql, vec![]);
         if locator {
             change.image = crate::Image::Locator;

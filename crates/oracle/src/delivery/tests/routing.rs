@@ -40,7 +40,7 @@ fn seen(record: &SourceRecord) -> Seen {
 
 // dbz-2544: a stop between the three records repeats all of them, including the tombstone.
 #[test]
-fn on_the_topic_of_a_table_a_changed_key_is_three_records_that_are_safe_together() {
+fn per_table_key_change_is_three_records_covered_by_one_position() {
     let records = records(per_table(), sample::version(&["ID", "NAME"]), history());
     let (new, old) = (|| Some(OtherKey::New(key(2))), || Some(OtherKey::Old(key(1))));
     let op = |op: &str| op.to_owned();
@@ -72,7 +72,7 @@ fn without_tombstones_the_parts_keep_their_numbers() {
 }
 
 #[test]
-fn on_a_trail_a_changed_key_is_one_update_and_nothing_has_a_tombstone() {
+fn trail_key_change_is_one_update_without_tombstones() {
     let records = records(trail(), sample::version(&["ID", "NAME"]), history());
     let places: Vec<_> =
         records.iter().map(seen).map(|it| (it.2, it.3, it.4, it.5, it.6)).collect();
@@ -94,7 +94,7 @@ fn a_key_that_is_set_to_itself_does_not_change() {
 }
 
 #[test]
-fn what_is_safe_already_is_counted_and_not_repeated() {
+fn acknowledged_changes_are_counted_but_not_repeated() {
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
     let (all, _) = delivered(per_table(), &layouts, committed(history()), 0);
     for (skip, from) in [(0, 0), (1, 1), (2, 2), (3, 5), (4, 7)] {
@@ -108,7 +108,7 @@ fn what_is_safe_already_is_counted_and_not_repeated() {
 }
 
 #[test]
-fn a_key_that_the_redo_lacks_is_no_key_and_stops_where_one_must_be_known() {
+fn missing_key_fails_per_table_and_is_omitted_on_a_trail() {
     let partial = r#"update "HR"."EMP" set "NAME" = 'x' where "NAME" = 'y'"#;
     let rekey = r#"update "HR"."EMP" set "ID" = '2' where "NAME" = 'y'"#;
     let delete = r#"delete from "HR"."EMP" where "NAME" = 'y'"#;
@@ -125,7 +125,7 @@ fn a_key_that_the_redo_lacks_is_no_key_and_stops_where_one_must_be_known() {
 }
 
 #[test]
-fn keys_of_several_columns_and_of_row_ids() {
+fn composite_and_row_id_keys_are_encoded() {
     let keyed = |source, columns: &[&str]| LayoutVersion {
         key: sample::key(source, columns),
         ..sample::version(&["ID", "PART", "NAME"])
@@ -152,7 +152,7 @@ fn keys_of_several_columns_and_of_row_ids() {
 }
 
 #[test]
-fn headers_say_where_a_change_stands() {
+fn headers_give_the_position_of_a_change() {
     let records = records(per_table(), sample::version(&["ID", "NAME"]), history());
     let headers = |record: &SourceRecord| -> Vec<(&str, String)> {
         let text = |value: &Bytes| String::from_utf8(value.to_vec()).unwrap();
@@ -179,7 +179,7 @@ fn headers_say_where_a_change_stands() {
 }
 
 #[test]
-fn orders_count_in_the_transaction_and_in_each_table() {
+fn event_order_is_counted_per_transaction_and_per_table() {
     let other = Arc::new(TableName { table: "DEPT".to_owned(), ..(*sample::table()).clone() });
     let mut changes = vec![
         change(Verb::Insert, 0x20, INSERT, vec![]),
@@ -228,7 +228,7 @@ fn a_version_is_described_once_and_before_its_first_row() {
 }
 
 #[test]
-fn a_commit_without_an_address_has_no_order() {
+fn commit_without_an_address_has_no_lane() {
     let mut committed = committed(history());
     committed.commit.address = None;
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
@@ -239,7 +239,7 @@ fn a_commit_without_an_address_has_no_order() {
 }
 
 #[test]
-fn a_transaction_that_lost_changes_is_damaged() {
+fn wrong_change_count_is_reported_as_corruption() {
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
     for count in [3, 5] {
         let committed = Committed { count, ..committed(history()) };
@@ -269,7 +269,7 @@ fn ddl(output: Output, effect: DdlEffect) -> Vec<SourceRecord> {
 }
 
 #[test]
-fn a_ddl_is_a_record_of_a_trail_and_a_truncate_of_both() {
+fn ddl_goes_only_to_a_trail_and_truncate_to_both_routings() {
     let defined = ddl(trail(), DdlEffect::Defined).remove(0);
     assert_eq!(member(&defined, "op"), r#""ddl""#);
     assert_eq!(value(&defined)["ddl"], "alter table \"HR\".\"EMP\" add (note varchar2(9))");

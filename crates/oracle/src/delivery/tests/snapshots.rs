@@ -25,7 +25,7 @@ fn snapshot(output: Output) -> Vec<SourceRecord> {
 }
 
 #[test]
-fn a_row_is_a_record_without_an_order() {
+fn snapshot_row_is_a_read_record_without_a_lane() {
     let records = snapshot(per_table());
     assert_eq!(records.len(), 1);
     let record = &records[0];
@@ -50,7 +50,7 @@ fn a_row_is_a_record_without_an_order() {
 }
 
 #[test]
-fn on_a_trail_marks_stand_around_the_rows_of_a_table() {
+fn trail_has_markers_around_a_tables_snapshot_rows() {
     let records = snapshot(trail());
     let ops: Vec<String> = records.iter().map(|record| member(record, "op")).collect();
     assert_eq!(ops, [r#""snapshot_begin""#, r#""r""#, r#""snapshot_end""#]);

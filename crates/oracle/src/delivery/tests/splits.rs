@@ -28,7 +28,7 @@ fn seen(records: &[SourceRecord]) -> Vec<(&str, bool, bool, i64)> {
 }
 
 #[test]
-fn a_large_transaction_is_cut_behind_whole_changes_and_says_so() {
+fn large_transaction_is_split_between_changes_and_marked() {
     let records = records(limited(2, u64::MAX), sample::version(&["ID"]), inserts(5));
     let ops = "shop.cdc.ops";
     let expected = [
@@ -49,7 +49,7 @@ fn a_large_transaction_is_cut_behind_whole_changes_and_says_so() {
 }
 
 #[test]
-fn one_of_its_limits_exactly_is_not_split() {
+fn transaction_exactly_at_the_limit_is_not_split() {
     let records = records(limited(5, u64::MAX), sample::version(&["ID"]), inserts(5));
     let boundaries: Vec<bool> = records.iter().map(|record| record.boundary).collect();
     assert_eq!(boundaries, [false, false, false, false, true]);
@@ -57,7 +57,7 @@ fn one_of_its_limits_exactly_is_not_split() {
 }
 
 #[test]
-fn a_cut_for_its_bytes_is_known_from_the_cut_on() {
+fn split_by_bytes_is_marked_only_after_the_first_cut() {
     let records = records(limited(100, 1), sample::version(&["ID"]), inserts(3));
     let split: Vec<_> = seen(&records).into_iter().map(|it| (it.1, it.2)).collect();
     assert_eq!(split, [(false, false), (true, false), (true, true), (true, true)]);
@@ -72,7 +72,7 @@ fn with_a_bad_one(at: usize) -> Committed {
 }
 
 #[test]
-fn what_cannot_be_decoded_stops_behind_what_was_before_it() {
+fn decode_error_stops_after_the_preceding_changes() {
     let layouts = sample::layouts(vec![sample::version(&["ID"])]);
     let (records, end) = delivered(trail(), &layouts, with_a_bad_one(1), 0);
     assert_eq!(end.unwrap_err().code, Code::Decode);
@@ -80,14 +80,14 @@ fn what_cannot_be_decoded_stops_behind_what_was_before_it() {
 }
 
 #[test]
-fn what_was_decoded_wrongly_before_and_is_safe_is_not_looked_at_again() {
+fn acknowledged_undecodable_change_is_not_decoded_again() {
     let layouts = sample::layouts(vec![sample::version(&["ID"])]);
     let (records, end) = delivered(trail(), &layouts, with_a_bad_one(1), 2);
     assert_eq!((end, records.len()), (Ok(()), 1));
 }
 
 #[test]
-fn a_dead_letter_stands_in_the_place_of_its_change() {
+fn dead_letter_replaces_its_change_in_order() {
     let layouts = sample::layouts(vec![sample::version(&["ID"])]);
     let output = || Output { on_decode_error: OnDecodeError::DeadLetter, ..trail() };
     let (records, end) = delivered(output(), &layouts, with_a_bad_one(1), 0);
@@ -119,7 +119,7 @@ fn a_dead_letter_stands_in_the_place_of_its_change() {
 }
 
 #[test]
-fn a_dead_letter_withholds_what_is_excluded() {
+fn dead_letter_withholds_sql_if_columns_are_excluded() {
     let layouts = sample::layouts(vec![sample::version(&["ID", "SECRET"])]);
     let output = Output { on_decode_error: OnDecodeError::DeadLetter, ..trail() };
     let (records, _) = delivered(output, &layouts, with_a_bad_one(0), 0);
@@ -128,7 +128,7 @@ fn a_dead_letter_withholds_what_is_excluded() {
 }
 
 #[test]
-fn only_what_cannot_be_decoded_goes_to_the_dead_letters() {
+fn only_decode_errors_become_dead_letters() {
     let version = LayoutVersion { is_exact: false, ..sample::version(&["ID"]) };
     let output = Output { on_decode_error: OnDecodeError::DeadLetter, ..trail() };
     let (_, end) = delivered(output, &sample::layouts(vec![version]), with_a_bad_one(0), 0);

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_has_its_form() {
+    fn each_column_type_maps_to_its_form() {
         for (form_expected, names) in [
             (Form::Text, "VARCHAR2,CHAR,NVARCHAR2,NCHAR,LONG,ROWID,UROWID"),
             (Form::Decimal, "NUMBER,FLOAT,INTEGER"),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn each_type_has_its_json() {
+    fn each_form_is_encoded_as_the_expected_json() {
         let national = |text| Literal::National(Cow::Borrowed(text));
         let raw = |hex| Literal::Raw(Cow::Borrowed(hex));
         let date = Literal::Date { value: "2024-05-06 07:08:09".into(), mask: DATE_MASK.into() };
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_literal_of_another_type_is_refused_without_its_value() {
+    fn wrong_literal_type_is_rejected_without_quoting_the_value() {
         let refused = |form, literal: &Literal<'_>| {
             let error = written(form, literal).unwrap_err();
             assert!(!error.to_string().contains("secret"), "{error}");

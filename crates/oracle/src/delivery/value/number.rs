@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_has_one_spelling() {
+    fn numbers_are_converted_to_canonical_form() {
         for (text, plain) in [
             ("41", "41"),
             ("-17.25", "-17.25"),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn invalid_number_is_rejected() {
         for text in [
             "",
             "-",
@@ -256,14 +256,14 @@ mod tests {
         }
 
         #[test]
-        fn one_value_has_one_spelling(digits in "[1-9][0-9]{0,10}", moved in 0_u32..30, zeros in 0_usize..4) {
+        fn equal_values_have_the_same_canonical_form(digits in "[1-9][0-9]{0,10}", moved in 0_u32..30, zeros in 0_usize..4) {
             let shifted = format!("0{digits}.{}E-{moved}", "0".repeat(zeros));
             let grown = format!("{digits}{}E-{}", "0".repeat(3), moved + 3);
             prop_assert_eq!(decimal(&shifted).unwrap(), decimal(&grown).unwrap());
         }
 
         #[test]
-        fn no_text_makes_it_panic(text in ".{0,12}") {
+        fn arbitrary_text_never_panics(text in ".{0,12}") {
             let _ = decimal(&text);
             if let Some(json) = written(&text) {
                 prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok(), "{}", json);

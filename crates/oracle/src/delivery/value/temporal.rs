@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_its_text() {
+    fn each_temporal_type_has_a_canonical_form() {
         let cases: [(Write, &str, &str); 22] = [
             (date, " 2024-05-06 07:08:09", "2024-05-06 07:08:09"),
             (date, "-0044-03-15 12:00:00", "0044-03-15 12:00:00 BC"),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_session_would_write_is_refused() {
+    fn text_in_other_session_formats_is_rejected() {
         let cases: [(Write, &str); 16] = [
             (date, "06-MAY-24"),
             (date, "2024-05-06"),
@@ -210,7 +210,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn no_text_makes_it_panic(text in "[-+0-9.: ]{0,30}|.{0,24}") {
+        fn arbitrary_text_never_panics(text in "[-+0-9.: ]{0,30}|.{0,24}") {
             let _ = (written(date, &text), written(timestamp, &text));
             for write in [zoned, local, year_to_month, day_to_second] {
                 let _ = written(write, &text);

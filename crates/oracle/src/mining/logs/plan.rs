@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_of_a_log_nothing_beyond_is_mined() {
+    fn step_ending_with_a_log_mines_nothing_beyond_it() {
         let inventory = inventory(&[log(1, 1, 10, 20), log(1, 2, 20, 0)], Scn::MAX);
         let plan = Plan::new(&inventory, &marked(15), Scn(20));
         assert_eq!((plan.mined_until, plan.start, plan.logs.len()), (Scn(20), Scn(10), 1));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_goes_on_is_mined_to_its_end_and_the_others_as_far() {
+    fn log_extending_past_the_step_widens_the_range_for_all_threads() {
         let logs = [log(1, 1, 10, 20), log(1, 2, 20, 30), log(1, 3, 30, 40), log(2, 7, 5, 35)];
         let plan = Plan::new(&inventory(&logs, Scn(35)), &marked(15), Scn(20));
         assert_eq!((plan.mined_until, plan.start), (Scn(35), Scn(5)));
@@ -109,14 +109,14 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_written_is_mined_without_an_end() {
+    fn current_log_is_mined_without_an_end_scn() {
         let plan = Plan::new(&inventory(&[log(1, 1, 10, 0)], Scn::MAX), &marked(15), Scn(20));
         assert_eq!(plan.mining_start(false).end, Scn::MAX);
         assert!(plan.mining_start(true).logs.is_empty());
     }
 
     #[test]
-    fn a_start_from_an_scn_begins_with_its_log_too() {
+    fn start_from_an_scn_also_begins_at_the_start_of_its_log() {
         let cursor = Cursor { scn: Scn(15), marks: Marks::None };
         let plan = Plan::new(&inventory(&[log(1, 1, 10, 0)], Scn::MAX), &cursor, Scn(20));
         assert_eq!(plan.start, Scn(10));

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn it_doubles_after_a_quick_step_up_to_its_bound() {
+    fn window_doubles_after_a_fast_step_up_to_its_limit() {
         let mut window = window(1);
         let sizes = [2, 4, 8, 8].map(|_| {
             window.completed(Duration::from_millis(1999));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn it_halves_at_a_time_out_and_stops_at_the_third_of_one_log() {
+    fn window_halves_on_timeout_and_fails_after_three_on_one_log() {
         let mut window = window(2);
         assert!(window.timed_out("ORA-01013").is_ok());
         assert_eq!(window.logs(), 1);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_in_between_forgives_time_outs() {
+    fn completed_step_resets_the_timeout_count() {
         let mut window = window(1);
         for _ in 0..4 {
             assert!(window.timed_out("slow").is_ok());
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_ends_behind_its_logs() {
+    fn step_ends_after_the_windows_number_of_logs() {
         let logs = [log(1, 10, 20), log(1, 20, 30), log(2, 5, 20), log(2, 20, 25), log(2, 25, 90)];
         let end = |size, from, safe| window(size).end(Scn(from), Scn(safe), logs.iter());
         assert_eq!(end(1, 10, 80), Scn(20));

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_holds_what_it_may_and_the_file_the_rest() {
+    fn rows_beyond_the_memory_limit_go_to_the_file() {
         let rows = some_rows(10);
         let max_bytes = rows[0].row().bytes() * 3;
         let stage = staged(&rows, max_bytes);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_anywhere_is_damage_and_ends_the_rows() {
+    fn any_changed_byte_is_corruption_and_ends_iteration() {
         let length = {
             let rows = staged(&some_rows(2), 0).finish().unwrap();
             rows.file.unwrap().bytes
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_cut_is_damage() {
+    fn truncated_file_is_corruption() {
         let mut rows = staged(&some_rows(2), 0).finish().unwrap();
         damage(&mut rows, |file| {
             let length = file.metadata().unwrap().len();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_written_is_named() {
+    fn unwritable_directory_is_named_in_the_error() {
         let mut stage = Stage::new(0, Some("/nowhere/at/all".into()));
         let error = stage.push(some_rows(1).remove(0)).unwrap_err();
         assert_eq!(error.code, Code::BufferExhausted);

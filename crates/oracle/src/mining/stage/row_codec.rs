@@ -212,14 +212,14 @@ pub(crate) mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn a_row_is_read_back(row in any_row()) {
+        fn row_round_trips(row in any_row()) {
             let mut bytes = Vec::new();
             encode(&row, &mut bytes);
             prop_assert_eq!(decode(&bytes), Some(row));
         }
 
         #[test]
-        fn what_is_cut_is_no_row(row in any_row(), cut in any::<prop::sample::Index>()) {
+        fn truncated_or_extended_bytes_are_rejected(row in any_row(), cut in any::<prop::sample::Index>()) {
             let mut bytes = Vec::new();
             encode(&row, &mut bytes);
             prop_assert_eq!(decode(&bytes[..cut.index(bytes.len())]), None);
@@ -228,7 +228,7 @@ pub(crate) mod tests {
         }
 
         #[test]
-        fn no_bytes_break_it(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode(&bytes);
         }
     }

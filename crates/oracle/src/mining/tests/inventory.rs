@@ -98,7 +98,7 @@ fn one_copy_of_a_log_is_chosen_and_a_readable_one() {
 }
 
 #[test]
-fn a_deleted_log_that_was_read_is_not_missed() {
+fn deleted_log_is_an_error_only_if_not_fully_read() {
     let listed = [log(1, 1, 100, 110, PURGED), log(1, 2, 110, 0, LogPlace::Online)];
     assert_eq!(Asked::online(at(110), 1).choose(&listed).unwrap().logs().count(), 1);
     let error = Asked::online(at(109), 1).choose(&listed).unwrap_err();
@@ -120,7 +120,7 @@ fn a_gap_in_one_of_several_threads_is_named() {
 }
 
 #[test]
-fn redo_before_the_first_log_is_missed() {
+fn missing_redo_before_the_first_log_is_a_gap() {
     let listed = [log(1, 5, 120, 0, LogPlace::Online)];
     let error = Asked::online(at(100), 1).choose(&listed).unwrap_err();
     assert_eq!(error.code, Code::LogGap);
@@ -128,7 +128,7 @@ fn redo_before_the_first_log_is_missed() {
 }
 
 #[test]
-fn a_log_that_begins_late_is_the_next_one_if_the_mark_lies_in_it() {
+fn log_starting_after_the_cursor_is_accepted_if_it_has_the_mark() {
     let listed = [log(1, 5, 120, 0, LogPlace::Online)];
     let marked = |sequence| {
         let marks = [(RedoThread(1), RedoAddress::start_of_log(sequence))].into();
@@ -140,7 +140,7 @@ fn a_log_that_begins_late_is_the_next_one_if_the_mark_lies_in_it() {
 }
 
 #[test]
-fn a_log_that_begins_late_is_the_next_one_if_the_one_before_ended_in_time() {
+fn log_starting_after_the_cursor_is_accepted_if_its_predecessor_was_read() {
     let listed = |end| [log(1, 4, 90, end, ARCHIVED), log(1, 5, 120, 0, LogPlace::Online)];
     let asked = Asked::online(at(100), 1);
     assert!(asked.choose(&listed(100)).is_ok());
@@ -171,7 +171,7 @@ fn an_open_thread_whose_next_log_is_not_listed_bounds_the_range() {
 }
 
 #[test]
-fn a_closed_thread_bounds_nothing() {
+fn closed_thread_does_not_bound_the_range() {
     let listed = [log(1, 1, 100, 0, LogPlace::Online), log(2, 1, 100, 110, ARCHIVED)];
     for state in [thread(2, true, false), thread(2, false, false)] {
         let threads = vec![thread(1, true, true), state];
@@ -191,7 +191,7 @@ fn the_last_log_of_a_thread_that_was_disabled_long_ago_is_left_out() {
 
 // L4: the slower thread bounds both.
 #[test]
-fn from_the_archive_alone_the_slowest_thread_bounds_the_range() {
+fn archive_only_range_is_bounded_by_the_slowest_thread() {
     let listed = [
         log(1, 1, 100, 600, ARCHIVED),
         log(1, 2, 600, 700, ARCHIVED),
@@ -211,7 +211,7 @@ fn from_the_archive_alone_the_slowest_thread_bounds_the_range() {
 }
 
 #[test]
-fn from_the_archive_alone_a_closed_thread_is_waited_for_until_its_last_log_is_archived() {
+fn archive_only_waits_for_a_closed_threads_last_log() {
     let threads = vec![thread(1, true, true), thread(2, true, false)];
     let asked = Asked { threads, ..Asked::archive_only(at(100), 1) };
     let one = log(1, 1, 100, 600, ARCHIVED);
@@ -232,7 +232,7 @@ fn on_a_standby_no_thread_counts_as_closed() {
 }
 
 #[test]
-fn the_safe_end_by_mode() {
+fn safe_end_depends_on_capture_mode_and_role() {
     let end = |asked: Asked, listed: &[RedoLog], is_standby| {
         let inventory = asked.choose(listed).unwrap();
         safe_end(&inventory, asked.capture, is_standby, Scn(550))

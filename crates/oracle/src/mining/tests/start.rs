@@ -27,7 +27,7 @@ fn archive_only() -> MiningSettings {
 }
 
 #[test]
-fn which_role_is_taken_depends_on_the_capture_mode() {
+fn accepted_roles_depend_on_the_capture_mode() {
     let other = || Role::Other("LOGICAL STANDBY".to_owned());
     let mounted = || OpenMode::Other("MOUNTED".to_owned());
     for (role, mode, online, archive) in [
@@ -59,7 +59,7 @@ fn another_database_or_incarnation_is_refused() {
 }
 
 #[test]
-fn redo_has_to_be_archived_and_supplemented() {
+fn archivelog_mode_and_supplemental_logging_are_required() {
     let mut fake = Fake::new(1);
     fake.about.is_archiving = false;
     assert_eq!(probe(&mut fake, &MiningSettings::default()), Err(Code::Topology));
@@ -90,7 +90,7 @@ fn a_destination_is_the_named_one_or_the_first_usable() {
 
 // rac-single-thread
 #[test]
-fn several_enabled_threads_need_to_be_asked_for() {
+fn several_enabled_threads_require_the_rac_setting() {
     let mut fake = Fake::new(2);
     assert_eq!(probe(&mut fake, &MiningSettings::default()), Err(Code::Topology));
     fake.state(2).is_open = false;
@@ -105,7 +105,7 @@ fn several_enabled_threads_need_to_be_asked_for() {
 
 // P8
 #[test]
-fn a_position_that_names_no_thread_is_refused_where_several_are_enabled() {
+fn threadless_position_is_rejected_with_several_threads() {
     let mut fake = Fake::new(2);
     let settings = MiningSettings { is_rac_enabled: true, ..MiningSettings::default() };
     let marks = Marks::AnyThread(RedoAddress::start_of_log(1));
@@ -130,7 +130,7 @@ fn without_open_transactions_mining_begins_now() {
 // L14, and the other half of dbz-2713. dbz-2779: an open transaction arrives complete, and one that
 // had ended is left out.
 #[test]
-fn mining_begins_with_the_oldest_open_transaction_and_keeps_of_others_their_commits() {
+fn mining_starts_at_oldest_open_transaction_and_keeps_other_commits() {
     let mut fake = Fake::new(1);
     let (open, other) = (transaction(1), transaction(2));
     fake.write(1, Operation::Insert, other);
@@ -153,7 +153,7 @@ fn mining_begins_with_the_oldest_open_transaction_and_keeps_of_others_their_comm
 }
 
 #[test]
-fn what_a_start_keeps_is_not_forgotten_by_a_step_that_fails() {
+fn start_floor_survives_a_failed_step() {
     let mut fake = Fake::new(1);
     let key = transaction(1);
     fake.write(1, Operation::Start, key);
@@ -196,7 +196,7 @@ fn a_start_scn_is_the_floor_and_may_not_be_ahead() {
 
 // dbz-2713: missing redo of an open transaction must never be handled by starting later.
 #[test]
-fn redo_of_an_open_transaction_that_is_gone_stops() {
+fn missing_redo_of_an_open_transaction_fails_the_start() {
     let begun = |gone: bool| {
         let mut fake = Fake::new(1);
         fake.switch(1);

@@ -48,7 +48,7 @@ fn write_lagging(fake: &mut Fake) {
 }
 
 #[test]
-fn nothing_new_is_idle() {
+fn step_without_new_redo_is_idle() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     assert!(matches!(step(&mut miner, &mut fake), Ok(Step::Idle)));
@@ -82,7 +82,7 @@ fn a_commit_at_the_edge_of_a_step_comes_with_the_next_one() {
 // A row beyond the end of the range is followed by a late row inside it. If the range hid the first
 // row, the mark would pass it.
 #[test]
-fn a_late_row_behind_one_above_the_end_waits_for_it() {
+fn late_row_waits_for_an_earlier_row_beyond_the_step_end() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     fake.scn = 104;
@@ -107,7 +107,7 @@ fn a_late_row_of_a_quiet_thread_is_seen() {
 }
 
 #[test]
-fn a_step_that_was_not_applied_comes_again() {
+fn unapplied_step_is_read_again() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     write(&mut fake, 2);
@@ -120,7 +120,7 @@ fn a_step_that_was_not_applied_comes_again() {
 }
 
 #[test]
-fn after_a_restart_the_row_at_the_mark_comes_again_and_then_no_more() {
+fn row_at_the_mark_is_reread_once_after_a_restart() {
     let mut fake = Fake::new(1);
     write(&mut fake, 3);
     for marks in
@@ -162,7 +162,7 @@ fn the_twenty_first_failure_in_a_row_stops() {
 
 // L12
 #[test]
-fn errors_are_told_apart_by_their_class() {
+fn errors_are_handled_according_to_their_class() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     write(&mut fake, 1);
@@ -181,7 +181,7 @@ fn errors_are_told_apart_by_their_class() {
 
 // L2
 #[test]
-fn memory_that_is_used_up_opens_the_session_anew() {
+fn out_of_memory_reopens_the_session() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     write(&mut fake, 1);
@@ -193,7 +193,7 @@ fn memory_that_is_used_up_opens_the_session_anew() {
 }
 
 #[test]
-fn three_time_outs_at_one_log_stop() {
+fn three_timeouts_on_one_log_stop_the_task() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     write(&mut fake, 1);
@@ -207,7 +207,7 @@ fn three_time_outs_at_one_log_stop() {
 }
 
 #[test]
-fn an_old_session_is_opened_anew() {
+fn old_session_is_reopened() {
     let mut fake = Fake::new(1);
     let settings = MiningSettings { session_max_age: Duration::ZERO, ..MiningSettings::default() };
     let mut miner = miner_with(&mut fake, from_scn(100), settings);
@@ -228,7 +228,7 @@ fn another_incarnation_after_a_reconnect_stops() {
 }
 
 #[test]
-fn redo_that_logminer_lacks_stops() {
+fn missing_scn_row_stops_the_task() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     fake.write(1, Operation::MissingScn, transaction(0));
@@ -286,7 +286,7 @@ fn rows_of_a_rollback_reach_the_transaction_of_their_slot() {
 
 // rac-single-thread
 #[test]
-fn a_second_enabled_thread_stops_before_a_row_of_it_is_read() {
+fn second_enabled_thread_stops_the_task_before_any_query() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     fake.add_thread(2);
@@ -299,7 +299,7 @@ fn a_second_enabled_thread_stops_before_a_row_of_it_is_read() {
 
 // rac-single-thread
 #[test]
-fn a_row_of_a_thread_that_was_not_there_at_the_start_stops() {
+fn row_of_an_unexpected_thread_stops_the_task() {
     let mut fake = Fake::new(2);
     fake.state(2).is_enabled = false;
     let mut miner = miner(&mut fake, from_scn(100));
@@ -390,7 +390,7 @@ fn rows_of_an_excluded_user_are_not_read() {
 
 // L13
 #[test]
-fn a_statement_whose_end_is_not_written_yet_waits_with_all_behind_it() {
+fn incomplete_statement_holds_back_all_later_rows() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     fake.write(1, Operation::Insert, transaction(1));
@@ -451,7 +451,7 @@ fn a_ddl_does_not_wait_for_a_later_transaction_of_its_key() {
 }
 
 #[test]
-fn a_harmless_ddl_ends_no_step() {
+fn harmless_ddl_does_not_end_the_step() {
     let mut fake = Fake::new(1);
     let mut miner = miner(&mut fake, from_scn(100));
     ddl(&mut fake, "grant select on emp to x", transaction(1));
@@ -508,7 +508,7 @@ fn inside_a_pluggable_database_a_range_is_mined() {
 
 // dbz-2049, as far as it is visible through LogMiner: a thread that reopens loses nothing.
 #[test]
-fn a_closed_thread_holds_back_nobody_and_loses_nothing_when_it_opens_again() {
+fn closed_thread_blocks_no_other_and_loses_nothing_on_reopening() {
     let mut fake = Fake::new(2);
     let settings = MiningSettings { is_rac_enabled: true, ..MiningSettings::default() };
     let mut miner = miner_with(&mut fake, from_scn(100), settings);
@@ -529,7 +529,7 @@ fn a_closed_thread_holds_back_nobody_and_loses_nothing_when_it_opens_again() {
 }
 
 #[test]
-fn a_thread_that_opens_again_with_a_hole_before_its_log_stops() {
+fn reopened_thread_with_a_missing_log_stops_the_task() {
     let mut fake = Fake::new(2);
     let settings = MiningSettings { is_rac_enabled: true, ..MiningSettings::default() };
     let mut miner = miner_with(&mut fake, from_scn(100), settings);
@@ -551,7 +551,7 @@ fn a_thread_that_opens_again_with_a_hole_before_its_log_stops() {
 }
 
 #[test]
-fn logs_cannot_be_named_in_a_pluggable_database() {
+fn logs_mode_is_rejected_inside_a_pluggable_database() {
     let mut fake = Fake::new(1);
     fake.about.is_in_pdb = true;
     let settings = MiningSettings { mode: MiningMode::Logs, ..MiningSettings::default() };

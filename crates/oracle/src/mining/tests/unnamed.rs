@@ -28,7 +28,7 @@ fn with_dictionary() -> Fake {
 }
 
 #[test]
-fn rows_of_an_object_that_came_and_went_are_read_by_a_dictionary_in_the_redo() {
+fn rows_of_a_dropped_object_are_replayed_with_a_redo_dictionary() {
     let mut fake = with_dictionary();
     let scn = fake.scn;
     write_unnamed(&mut fake);
@@ -56,7 +56,7 @@ fn rows_of_an_object_that_came_and_went_are_read_by_a_dictionary_in_the_redo() {
 /// If the replay omitted the unnamed row, it would not end there, and a later row would move the
 /// mark past the unnamed row.
 #[test]
-fn the_unnamed_row_that_ends_a_step_is_asked_for_in_the_second_reading() {
+fn unnamed_row_that_ends_a_step_is_included_in_the_replay() {
     let mut fake = with_dictionary();
     let scn = fake.scn;
     write_unnamed(&mut fake);
@@ -72,7 +72,7 @@ fn the_unnamed_row_that_ends_a_step_is_asked_for_in_the_second_reading() {
 }
 
 #[test]
-fn rows_without_a_name_from_after_the_dictionary_was_asked_are_of_others() {
+fn unnamed_rows_after_the_dictionary_lookup_cause_no_replay() {
     let mut fake = with_dictionary();
     let scn = fake.scn;
     let mut miner = miner(&mut fake, from_scn(scn));
@@ -86,7 +86,7 @@ fn rows_without_a_name_from_after_the_dictionary_was_asked_are_of_others() {
 }
 
 #[test]
-fn tables_of_others_that_come_and_go_are_no_reason_to_doubt() {
+fn creating_an_uncaptured_table_causes_no_replay() {
     let mut fake = with_dictionary();
     let scn = fake.scn;
     let mut miner = miner(&mut fake, from_scn(scn));

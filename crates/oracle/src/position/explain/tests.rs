@@ -7,7 +7,7 @@ fn explain(offset: Value) -> Vec<String> {
 }
 
 #[test]
-fn a_position_in_words() {
+fn explanation_covers_all_fields_of_a_position() {
     let said = explain(json!({
         "v": 1,
         "resume_scn": 4711000, "resume_rs_id": "0x00002a.00001f40.0010", "resume_ssn": 3,
@@ -39,7 +39,7 @@ fn a_position_in_words() {
 }
 
 #[test]
-fn a_first_start_in_words() {
+fn explanation_describes_a_first_start() {
     let said = explain(json!({"v": 1, "resume_scn": 90, "start_floor_scn": 100,
         "start_open_scn": 99, "start_open_xids": "3:2.1.1,3:9.1.1"}));
     assert_eq!(
@@ -55,7 +55,7 @@ fn a_first_start_in_words() {
 }
 
 #[test]
-fn each_thread_is_told_of() {
+fn explanation_describes_each_thread() {
     let block = r#"{"1":{"resume_scn":90,"commit_scn":95,"commit_xid":"3:1.1.1"},
         "2":{"resume_scn":80,"commit_scn":85,"commit_xid":"3:2.1.1"}}"#;
     let said = explain(json!({"v": 1, "resume_scn": 80, "last_commit_xid": "3:1.1.1",

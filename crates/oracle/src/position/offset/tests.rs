@@ -28,7 +28,7 @@ fn whole() -> Value {
 }
 
 #[test]
-fn an_offset_says_what_its_fields_say() {
+fn offset_fields_are_parsed_into_the_position() {
     let position = read(whole());
     let [lane] = position.lanes.iter().as_slice() else { panic!() };
     let address = |block, byte, ssn| Some(RedoAddress { sequence: 42, block, byte, ssn });
@@ -54,7 +54,7 @@ fn an_offset_is_written_as_it_was_read() {
 }
 
 #[test]
-fn what_is_absent_or_null_is_not_there() {
+fn absent_and_null_fields_get_defaults() {
     let bare = json!({
         "v": 1, "resume_scn": 5, "event_index": 0, "journal_generation": 0, "schema_epoch": 0,
         "dbid": 0, "resetlogs_scn": 0,
@@ -91,7 +91,7 @@ fn forms_of_earlier_releases_are_read() {
 }
 
 #[test]
-fn a_transaction_without_a_container_is_of_none() {
+fn transaction_without_a_container_gets_container_0() {
     let position = read(json!({"v": 1, "last_commit_xid": "5.12.614"}));
     assert_eq!(position.lanes.last().unwrap().commit.key.container, 0);
     assert_eq!(position.write().text("last_commit_xid"), Some("0:5.12.614"));
@@ -104,7 +104,7 @@ fn an_address_of_all_zeros_is_none() {
 }
 
 #[test]
-fn the_oldest_of_too_many_released_transactions_go() {
+fn oldest_released_transactions_are_dropped_above_the_limit() {
     let keys: Vec<String> = (0..258).map(|number| format!("3:1.1.{number}")).collect();
     let written = read(json!({"v": 1, "released_xids": keys.join(",")})).write();
     let kept: Vec<&str> = written.text("released_xids").unwrap().split(',').collect();
@@ -155,13 +155,13 @@ fn a_field_that_cannot_be_read_is_named() {
 }
 
 #[test]
-fn the_snapshots_text_is_not_shown() {
+fn snapshot_text_is_not_quoted_in_errors() {
     let error = Position::read(&offset(json!({"v": 1, "snapshot": "{secret"}))).unwrap_err();
     assert!(!error.to_string().contains("secret"), "{error}");
 }
 
 #[test]
-fn a_field_that_is_kept_never_stands_over_a_known_one() {
+fn preserved_unknown_field_never_overrides_a_known_one() {
     let mut position = read(json!({"v": 1, "resume_scn": 5, "mine": 1}));
     let extras = &mut Arc::make_mut(&mut position.base).extras;
     extras.insert("resume_scn".to_owned(), json!(9));
@@ -170,7 +170,7 @@ fn a_field_that_is_kept_never_stands_over_a_known_one() {
 }
 
 #[test]
-fn the_rule_of_a_first_start_is_kept_until_a_commit_is_acknowledged() {
+fn start_floor_is_kept_until_a_commit_is_acknowledged() {
     let started = json!({"v": 1, "resume_scn": 5, "start_floor_scn": 9, "start_open_scn": 8,
         "start_open_xids": "3:9.1.1,3:2.1.1"});
     let written = read(started.clone()).write();

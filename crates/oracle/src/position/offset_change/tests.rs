@@ -88,7 +88,7 @@ fn the_last_commit_can_be_forgotten() {
 }
 
 #[test]
-fn what_is_stored_may_be_stored_again() {
+fn unchanged_offset_is_accepted() {
     for offset in [stored(), stored_of_two()] {
         assert!(asked(Some(&offset), &offset, false).is_ok());
     }
@@ -102,7 +102,7 @@ fn redo_that_is_gone_is_refused() {
 }
 
 #[test]
-fn forward_needs_to_be_said_in_so_many_words() {
+fn forward_move_requires_allow_skip() {
     assert!(edit(at(501), false).unwrap_err().contains("never be delivered"));
     assert_eq!(edit(at(501), true).unwrap()["resume_scn"], json!(501));
     assert!(edit(at(500), false).is_ok());
@@ -127,7 +127,7 @@ fn ahead_of_the_database_is_refused() {
 }
 
 #[test]
-fn what_ties_it_to_its_history_must_be_kept() {
+fn identity_journal_and_released_fields_are_protected() {
     for change in [json!({"dbid": 6}), json!({"dbid": null}), json!({"resetlogs_scn": 2})] {
         assert!(edit(change.clone(), true).is_err(), "{change}");
     }
@@ -155,7 +155,7 @@ fn a_last_commit_cannot_be_set() {
 }
 
 #[test]
-fn more_of_the_last_commit_counts_only_if_asked() {
+fn raising_event_index_requires_allow_skip() {
     let inside = edited(stored(), json!({"event_index": 4}));
     let index = |index, allow_skip| {
         asked(Some(&inside), &edited(inside.clone(), json!({"event_index": index})), allow_skip)
@@ -187,12 +187,12 @@ fn an_edit_applies_to_every_thread() {
 }
 
 #[test]
-fn a_field_that_nobody_reads_is_refused() {
+fn unknown_field_is_rejected_with_a_suggestion() {
     assert!(edit(json!({"resume_snc": 400}), true).unwrap_err().contains("mean resume_scn?"));
 }
 
 #[test]
-fn without_a_readable_offset_the_database_is_the_witness() {
+fn without_a_readable_offset_the_edit_is_checked_against_the_database() {
     let wanted = json!({"v": 1, "resume_scn": 250, "dbid": 5, "resetlogs_scn": 1});
     for current in [None, Some(json!({"v": 2}))] {
         assert!(asked(current.as_ref(), &wanted, false).is_ok());

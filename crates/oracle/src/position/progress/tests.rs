@@ -48,7 +48,7 @@ fn fields(offset: &SourceOffset, names: [&str; 4]) -> [Value; 4] {
 const NAMES: [&str; 4] = ["resume_scn", "resume_rs_id", "last_commit_scn", "event_index"];
 
 #[test]
-fn a_start_counts_the_generation_up_and_moves_nothing_else() {
+fn start_increments_the_generation_and_changes_nothing_else() {
     let mut position = first(1);
     Arc::make_mut(&mut position.base).journal_generation = 7;
     let progress = start(position.clone(), 1);
@@ -59,7 +59,7 @@ fn a_start_counts_the_generation_up_and_moves_nothing_else() {
 }
 
 #[test]
-fn each_change_bears_the_position_behind_it() {
+fn each_change_carries_the_position_after_it() {
     let mut progress = start(first(1), 1);
     let open: OpenBounds = [row(1, 205, 25)].into_iter().collect();
     let at = commit(5, row(1, 210, 30));
@@ -73,7 +73,7 @@ fn each_change_bears_the_position_behind_it() {
 }
 
 #[test]
-fn without_open_work_reading_goes_on_at_the_commit_row() {
+fn without_open_work_reading_resumes_at_the_commit_row() {
     let mut progress = start(first(1), 1);
     let at = commit(5, row(1, 210, 30));
     let none = OpenBounds::default();
@@ -84,7 +84,7 @@ fn without_open_work_reading_goes_on_at_the_commit_row() {
 }
 
 #[test]
-fn a_record_outside_of_transactions_bears_all_that_was_emitted() {
+fn position_outside_transactions_covers_all_emitted_commits() {
     let mut progress = start(first(1), 1);
     let at = commit(5, row(1, 210, 30));
     let none = OpenBounds::default();
@@ -99,7 +99,7 @@ fn a_record_outside_of_transactions_bears_all_that_was_emitted() {
 }
 
 #[test]
-fn an_unfinished_transaction_is_skipped_in_part_and_the_rest_counts_on() {
+fn restart_skips_only_the_acknowledged_part_of_a_transaction() {
     let mut progress = start(first(1), 1);
     let at = commit(5, row(1, 210, 30));
     let none = OpenBounds::default();
@@ -113,7 +113,7 @@ fn an_unfinished_transaction_is_skipped_in_part_and_the_rest_counts_on() {
 }
 
 #[test]
-fn a_commit_of_one_thread_says_nothing_about_another() {
+fn commit_of_one_thread_does_not_cover_another_thread() {
     let mut progress = start(first(2), 2);
     let none = OpenBounds::default();
     let at = commit(5, row(1, 210, 30));
@@ -124,7 +124,7 @@ fn a_commit_of_one_thread_says_nothing_about_another() {
 }
 
 #[test]
-fn the_rest_of_a_transaction_is_not_lost_behind_a_commit_of_another_thread() {
+fn partial_transaction_survives_a_commit_of_another_thread() {
     let mut progress = start(first(2), 2);
     let none = OpenBounds::default();
     let (at, before) = (commit(5, row(1, 210, 30)), cursor(100, &[]));
@@ -148,7 +148,7 @@ fn floored(count: u32) -> Position {
 }
 
 #[test]
-fn the_first_commit_ends_the_rule_of_a_first_start() {
+fn first_commit_removes_the_start_floor() {
     let mut progress = start(floored(1), 1);
     assert_eq!(progress.position().write().number("start_floor_scn"), Some(200));
     assert_eq!(progress.skip(&commit(4, row(1, 199, 9)), 1), Ok(Skip::Whole));
@@ -160,7 +160,7 @@ fn the_first_commit_ends_the_rule_of_a_first_start() {
 }
 
 #[test]
-fn of_several_threads_the_first_commit_of_each_ends_it() {
+fn start_floor_is_removed_once_every_thread_has_a_commit() {
     let mut progress = start(floored(2), 2);
     let (none, before) = (OpenBounds::default(), cursor(100, &[]));
     let at = commit(5, row(1, 210, 30));
@@ -174,7 +174,7 @@ fn of_several_threads_the_first_commit_of_each_ends_it() {
 }
 
 #[test]
-fn several_threads_stop_at_a_commit_from_below_where_they_resumed() {
+fn commit_before_the_resume_point_fails_only_with_several_threads() {
     let late = commit(5, row(2, 99, 3));
     assert_eq!(start(first(2), 2).skip(&late, 1).unwrap_err().code, Code::CommitBelowFloor);
     let late = commit(5, row(1, 99, 3));
@@ -182,7 +182,7 @@ fn several_threads_stop_at_a_commit_from_below_where_they_resumed() {
 }
 
 #[test]
-fn what_was_given_up_must_not_commit() {
+fn commit_of_a_released_transaction_is_an_error() {
     let mut progress = start(first(1), 1);
     let late = commit(5, row(1, 130, 9));
     assert_eq!(progress.check_released(&late), Ok(()));
@@ -199,7 +199,7 @@ fn what_was_given_up_must_not_commit() {
 /// A restart rereads the earlier commit, whose key was reused by a transaction that was later
 /// released.
 #[test]
-fn an_earlier_transaction_of_a_key_that_was_given_up_has_committed() {
+fn earlier_commit_with_the_key_of_a_released_transaction_passes() {
     let mut progress = start(first(1), 1);
     let earlier = commit(5, row(1, 110, 3));
     let open = OpenBounds::default();
@@ -213,7 +213,7 @@ fn an_earlier_transaction_of_a_key_that_was_given_up_has_committed() {
 }
 
 #[test]
-fn what_is_set_stands_in_later_positions() {
+fn snapshot_and_signal_fields_appear_in_later_positions() {
     let mut progress = start(first(1), 1);
     progress.set_snapshot(Some("{}".to_owned()));
     progress.set_signal_offset(Some(4));
@@ -226,7 +226,7 @@ fn what_is_set_stands_in_later_positions() {
 }
 
 #[test]
-fn a_position_of_one_thread_is_not_one_of_several() {
+fn single_thread_position_is_rejected_for_other_threads() {
     let error = Progress::start(first(1), &threads(2)).unwrap_err();
     assert_eq!(error.code, Code::Topology);
     assert!(error.what.contains("threads 1, 2"), "{error}");
@@ -236,7 +236,7 @@ fn a_position_of_one_thread_is_not_one_of_several() {
 }
 
 #[test]
-fn a_position_without_a_thread_is_of_the_one_there_is() {
+fn threadless_position_adopts_the_only_thread() {
     let text = r#"{"v":1,"resume_scn":100,"last_commit_xid":"3:1.2.5","last_commit_scn":210}"#;
     let progress = restart(&serde_json::from_str(text).unwrap(), 1);
     assert_eq!(progress.skip(&commit(5, row(1, 209, 30)), 1), Ok(Skip::Whole));
@@ -257,7 +257,7 @@ fn a_new_thread_begins_at_the_lowest_point_and_an_old_one_stays() {
 }
 
 #[test]
-fn a_thread_that_is_not_captured_stops() {
+fn commit_of_an_uncaptured_thread_is_an_error() {
     let mut progress = start(first(2), 2);
     let at = commit(5, row(3, 210, 30));
     assert_eq!(progress.skip(&at, 1).unwrap_err().code, Code::Topology);
@@ -266,7 +266,7 @@ fn a_thread_that_is_not_captured_stops() {
 }
 
 #[test]
-fn a_commit_without_address_stands_behind_what_was_applied() {
+fn commit_without_an_address_is_ordered_after_the_applied_rows() {
     let bare = |sequence, scn| commit(sequence, RedoPoint { address: None, ..row(1, scn, 0) });
     let none = OpenBounds::default();
     for (applied, last, place) in [(20, 10, 20), (20, 30, 30)] {
@@ -295,7 +295,7 @@ fn positions_can_be_sent_between_threads() {
 /// Redo with a lower SCN may reach the log later, so a commit without an address is not a safe
 /// resume point.
 #[test]
-fn a_commit_without_address_is_no_point_to_resume_from() {
+fn commit_without_an_address_is_not_a_resume_point() {
     let mut progress = start(first(1), 1);
     let late = CommitPoint { key: key(5), at: RedoPoint { address: None, ..row(1, 210, 0) } };
     let (none, read) = (OpenBounds::default(), cursor(100, &[]));

@@ -53,7 +53,7 @@ fn marks(position: &Position) -> Vec<Option<u64>> {
 }
 
 #[test]
-fn each_thread_is_written_and_read_by_itself() {
+fn each_thread_round_trips_separately() {
     let position = read(&offset_of_two()).unwrap();
     let stored = [(500, Some(address(50, 8, 0))), (400, Some(address(7, 4, 2)))];
     assert_eq!(resumes(&position), stored);
@@ -69,7 +69,7 @@ fn each_thread_is_written_and_read_by_itself() {
 }
 
 #[test]
-fn another_scn_without_address_is_that_of_every_thread() {
+fn edited_scn_without_an_address_applies_to_every_thread() {
     for scn in [300, 450, 900] {
         let edit = json!({"resume_scn": scn, "resume_rs_id": null, "resume_ssn": null});
         let position = read(&with(edit)).unwrap();
@@ -120,7 +120,7 @@ fn an_edit_that_cannot_be_for_all_threads_is_refused() {
 
 /// A release that does not know the `threads` field has run and incremented the generation.
 #[test]
-fn a_block_that_a_release_has_carried_along_is_ignored() {
+fn stale_threads_field_from_an_older_release_is_ignored() {
     for moved in [
         json!({"resume_scn": 900, "resume_rs_id": "0x000033.00000001.0010", "resume_ssn": 0}),
         json!({"resume_scn": 900, "resume_rs_id": null, "resume_ssn": null}),
@@ -137,7 +137,7 @@ fn a_block_that_a_release_has_carried_along_is_ignored() {
 }
 
 #[test]
-fn a_block_of_another_generation_counts_while_it_agrees() {
+fn threads_field_of_another_generation_is_used_if_consistent() {
     for generation in [json!(8), json!(null)] {
         let agreeing = read(&with(json!({"threads_generation": generation}))).unwrap();
         assert_eq!(agreeing.lanes, read(&offset_of_two()).unwrap().lanes);
@@ -148,13 +148,13 @@ fn a_block_of_another_generation_counts_while_it_agrees() {
 }
 
 #[test]
-fn a_commit_in_the_block_needs_one_in_the_flat_fields() {
+fn threads_field_with_commits_needs_a_top_level_commit() {
     let uncommitted = json!({"last_commit_xid": null, "threads_generation": null});
     assert!(!read(&with(uncommitted)).unwrap().lanes.are_several());
 }
 
 #[test]
-fn a_block_of_one_thread_says_nothing_more() {
+fn threads_field_with_one_thread_is_ignored() {
     let block = r#"{"1":{"resume_scn":400,"commit_scn":1,"commit_xid":"1.1.1"}}"#;
     let position = read(&with(json!({"threads": block}))).unwrap();
     assert_eq!(resumes(&position), [(400, Some(address(7, 4, 2)))]);
@@ -162,7 +162,7 @@ fn a_block_of_one_thread_says_nothing_more() {
 }
 
 #[test]
-fn a_damaged_block_is_named() {
+fn malformed_threads_field_is_corruption() {
     for block in [
         "[]",
         r#"{"x":{}}"#,

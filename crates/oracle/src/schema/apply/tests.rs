@@ -79,7 +79,7 @@ fn the_times_of_one_ddl_may_differ_by_the_slack() {
 }
 
 #[test]
-fn the_same_layout_makes_no_version() {
+fn unchanged_layout_creates_no_version() {
     let mut bench = Bench::new();
     let effect = bench.apply(200, ADD, layout_at(200, &["ID"])).unwrap();
     assert_eq!(effect, Effect::Kept);
@@ -126,7 +126,7 @@ fn keys_and_logging_are_part_of_a_layout() {
 }
 
 #[test]
-fn what_changes_no_layout_is_told_and_no_more() {
+fn ddl_without_a_layout_change_keeps_the_version() {
     let mut bench = Bench::new();
     let apply = |bench: &mut Bench, sql: &str| bench.apply(200, sql, None).unwrap();
     assert_eq!(apply(&mut bench, "GRANT SELECT ON hr.t TO u"), Effect::Seen);
@@ -137,7 +137,7 @@ fn what_changes_no_layout_is_told_and_no_more() {
 }
 
 #[test]
-fn a_table_that_is_gone_is_forgotten_and_its_numbers_stay_taken() {
+fn dropped_table_is_forgotten_and_version_numbers_are_not_reused() {
     let mut bench = Bench::new();
     let gone = Effect::Forgotten { renamed_to: None };
     assert_eq!(bench.apply(200, "DROP TABLE hr.t", layout_at(300, &["ID"])).unwrap(), gone);
@@ -149,7 +149,7 @@ fn a_table_that_is_gone_is_forgotten_and_its_numbers_stay_taken() {
 }
 
 #[test]
-fn a_renamed_table_goes_on_under_its_new_name() {
+fn renamed_table_continues_under_its_new_name() {
     let mut bench = Bench::new();
     let effect = bench.apply(200, "ALTER TABLE hr.t RENAME TO \"u\"", None).unwrap();
     let name = TableName { table: "u".to_owned(), ..sample::table() };
@@ -169,7 +169,7 @@ fn a_renamed_table_goes_on_under_its_new_name() {
 
 /// A crash may lose the offset after a DDL, while the DDL's table description survives.
 #[test]
-fn a_ddl_that_is_read_again_begins_the_version_that_it_began() {
+fn replayed_ddl_yields_the_same_version() {
     let mut first = Bench::new();
     let effect = first.apply(200, ADD, layout_at(200, &["ID", "B"])).unwrap();
     let versions = [1, 2]
@@ -188,7 +188,7 @@ fn a_ddl_that_is_read_again_begins_the_version_that_it_began() {
 }
 
 #[test]
-fn of_an_unknown_statement_the_dictionary_says_what_it_did() {
+fn effect_of_an_unknown_statement_is_read_from_the_dictionary() {
     assert!(classify("ALTER TABLE hr.t FOLD b").reads_layout());
     let effect =
         Bench::new().apply(200, "ALTER TABLE hr.t FOLD b", layout_at(200, &["ID", "B"])).unwrap();
@@ -196,7 +196,7 @@ fn of_an_unknown_statement_the_dictionary_says_what_it_did() {
 }
 
 #[test]
-fn the_key_that_an_operator_chose_must_stay() {
+fn dropping_a_configured_key_column_is_an_error() {
     let rules = crate::schema::KeyRules::parse("hr.t:b", crate::schema::MissingKey::Fail).unwrap();
     let mut bench = Bench { layouts: sample::layouts(), table: sample::table() };
     bench.layouts.rules = rules;

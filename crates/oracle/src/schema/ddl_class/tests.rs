@@ -51,13 +51,13 @@ const CREATES: &[&str] = &[
 ];
 
 #[test]
-fn a_table_is_created() {
+fn table_creation_is_classified_as_create() {
     all_are(&DdlClass::Create, CREATES);
     all_refresh(CREATES);
 }
 
 #[test]
-fn columns_change() {
+fn column_changes_are_classified_as_columns() {
     all_are(
         &DdlClass::Columns,
         &[
@@ -85,7 +85,7 @@ fn columns_change() {
 }
 
 #[test]
-fn constraints_change() {
+fn constraint_changes_are_classified_as_constraints() {
     all_are(
         &DdlClass::Constraints,
         &[
@@ -111,7 +111,7 @@ fn constraints_change() {
 }
 
 #[test]
-fn logging_changes() {
+fn supplemental_logging_changes_are_classified_as_logging() {
     all_are(
         &DdlClass::Logging,
         &[
@@ -124,7 +124,7 @@ fn logging_changes() {
 }
 
 #[test]
-fn a_table_is_renamed() {
+fn rename_is_classified_with_the_new_name() {
     all_are(&renamed_to(None, "U"), &["ALTER TABLE hr.t RENAME TO u", "RENAME t TO u"]);
     all_are(
         &renamed_to(None, "To"),
@@ -160,13 +160,13 @@ const PARTITION: &[&str] = &[
 ];
 
 #[test]
-fn partitions_change() {
+fn partition_changes_are_classified_as_partition() {
     all_are(&DdlClass::Partition, PARTITION);
     all_refresh(PARTITION);
 }
 
 #[test]
-fn rows_or_a_table_are_gone() {
+fn truncate_and_drop_are_classified() {
     all_are(
         &DdlClass::Truncate,
         &["TRUNCATE TABLE t", "truncate table hr.\"T\" drop storage", "TRUNCATE TABLE t CASCADE"],
@@ -184,7 +184,7 @@ fn rows_or_a_table_are_gone() {
 }
 
 #[test]
-fn unique_indexes_come_and_go() {
+fn index_statements_are_classified_with_their_names() {
     let class = |index: WrittenName, on: Option<WrittenName>| DdlClass::Index { index, on };
     let on = |table| Some(written(Some("HR"), table));
     all_are(
@@ -207,7 +207,7 @@ fn unique_indexes_come_and_go() {
 }
 
 #[test]
-fn the_rest_changes_nothing() {
+fn other_known_statements_are_classified_as_no_change() {
     let words = STORAGE.map(|word| format!("ALTER TABLE hr.t {word} x"));
     all_are(&DdlClass::NoChange, &words.each_ref().map(String::as_str));
     all_are(
@@ -260,7 +260,7 @@ fn the_rest_changes_nothing() {
 }
 
 #[test]
-fn what_is_not_known_is_said_to_be_so() {
+fn unrecognized_statements_are_classified_as_unknown() {
     let unknown = [
         "",
         "/* nothing */",
@@ -329,7 +329,7 @@ proptest! {
 
     /// A mining step always ends after a statement whose class changes object numbers.
     #[test]
-    fn what_changes_numbers_is_always_a_reason_to_resolve_them(
+    fn classes_that_change_object_numbers_always_refresh_objects(
         words in prop::collection::vec(prop::sample::select(VOCABULARY), 1..8),
     ) {
         let sql = words.join(" ");
@@ -341,7 +341,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_makes_it_panic(sql in ".{0,60}") {
+    fn arbitrary_text_never_panics(sql in ".{0,60}") {
         let _ = (classify(&sql), refreshes_objects(&sql));
     }
 }

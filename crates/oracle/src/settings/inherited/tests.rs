@@ -52,14 +52,14 @@ fn refused(config: &Config) -> Vec<String> {
 }
 
 #[test]
-fn every_key_is_taken() {
+fn every_oso_key_is_accepted() {
     let all: Vec<_> = ALL.split_whitespace().map(|pair| format!("cdc.{pair}")).collect();
     let all: Vec<_> = all.iter().map(|pair| pair.split_once('=').unwrap()).collect();
     assert_eq!(problems(&theirs(&all)), []);
 }
 
 #[test]
-fn a_value_whose_meaning_is_not_kept_is_refused_and_not_quoted() {
+fn unsupported_value_is_rejected_without_being_quoted() {
     for (key, value) in [
         ("cdc.decimal.mode", "double"),
         ("cdc.temporal.mode", "adaptive_time"),
@@ -77,7 +77,7 @@ fn a_value_whose_meaning_is_not_kept_is_refused_and_not_quoted() {
 }
 
 #[test]
-fn under_their_class_what_is_not_given_means_what_it_means_there() {
+fn unset_keys_have_osos_defaults_under_its_class() {
     assert_eq!(refused(&theirs(&[])), FORMS.map(|(key, _)| key));
     assert_eq!(refused(&theirs(&FORMS)), [""; 0]);
     assert_eq!(routing(&theirs(&FORMS)), Routing::Tables("shop".to_owned()));
@@ -86,7 +86,7 @@ fn under_their_class_what_is_not_given_means_what_it_means_there() {
 }
 
 #[test]
-fn settings_of_their_clients_are_never_shown() {
+fn oso_client_settings_are_treated_as_passwords() {
     let keys = keys();
     let kind = |name| keys.iter().find(|key| key.covers(name)).unwrap().key_type;
     assert_eq!(kind("cdc.kafka.sasl.jaas.config"), KeyType::Password);

@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_damage_and_says_what() {
+    fn unreadable_chunk_is_corruption_and_is_named() {
         let whole: Value = serde_json::from_slice(&head().encode(b"frames")).unwrap();
         let with = |field: &str, value: Value| {
             let mut fields = whole.clone();

@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_unlike_the_buffer_is_an_error() {
+    fn amount_that_differs_from_the_data_is_an_error() {
         let data = LobData::Text("a\u{1f600}".to_owned());
         let wrong = LobEdit::Write { offset: 1, amount: 3, data: data.clone() };
         let right = LobEdit::Write { offset: 1, amount: 2, data };
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_an_error() {
+    fn undecodable_edit_makes_the_value_undecodable() {
         let edit = LobEdit::NotUnderstood("an undo".to_owned());
         let undecodable = LobValue::Undecodable("an undo".to_owned());
         assert_eq!(after(LobContent::empty(LobKind::Text), [edit]), undecodable);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_be_known_is_unavailable_and_not_too_large() {
+    fn incomplete_oversized_value_is_unavailable_not_too_large() {
         let edits = [write(3, "0123456789a")];
         assert_eq!(after(LobContent::unseen(LobKind::Text), edits), LobValue::Unavailable);
         let edits = [write(1, "0123456789a"), LobEdit::Trim { length: 11 }];
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_far_behind_the_end_takes_no_memory() {
+    fn write_far_past_the_end_uses_no_memory() {
         let far = write(1 << 60, "a");
         assert_eq!(after(LobContent::empty(LobKind::Text), [far.clone()]), LobValue::TooLarge);
         assert_eq!(after(LobContent::unseen(LobKind::Text), [far]), LobValue::Unavailable);

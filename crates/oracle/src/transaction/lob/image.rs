@@ -121,14 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn null_is_the_same_as_null_alone() {
+    fn null_equals_only_null() {
         assert!(ImageValue::Null.is_same(&ImageValue::Null));
         assert!(!ImageValue::Null.is_same(&ImageValue::Text(String::new())));
         assert!(!ImageValue::Bytes(vec![0x41]).is_same(&ImageValue::Text("41".to_owned())));
     }
 
     #[test]
-    fn an_image_that_names_nothing_meets_no_condition() {
+    fn empty_image_meets_no_condition() {
         assert!(!RowImage::default().all(|_, _| true));
     }
 }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unseen_value_is_known_once_it_is_written_over_and_cut() {
+    fn unseen_value_is_known_after_an_overwrite_and_a_trim() {
         let mut ranges = KnownRanges::unknown();
         ranges.write(0, text("abc"));
         ranges.write(3, text("def"));
@@ -182,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn a_trim_to_nothing_makes_anything_known() {
+    fn trim_to_zero_makes_any_value_known() {
         let mut ranges = KnownRanges::<Characters>::unknown();
         ranges.trim(0);
         assert_eq!(value(&ranges).as_deref(), Some(""));
     }
 
     #[test]
-    fn a_known_length_that_turns_out_too_short_was_not_known() {
+    fn trim_past_the_known_length_discards_the_known_content() {
         let mut ranges = KnownRanges::whole(text("abc"));
         ranges.trim(4);
         ranges.write(3, text("d"));
@@ -296,7 +296,7 @@ mod tests {
         #![proptest_config(highwater_testkit::config(256))]
 
         #[test]
-        fn what_is_called_known_is_the_value(
+        fn known_value_always_matches_the_model(
             base in "[xyz]{0,12}",
             is_known in any::<bool>(),
             calls in prop::collection::vec(call(), 0..24),

@@ -35,14 +35,14 @@ mod tests {
     }
 
     #[test]
-    fn an_id_says_where_its_change_begins() {
+    fn synthetic_id_contains_the_start_address() {
         let id = synthetic(&at(8000));
         assert_eq!(&*id, "AAAAAAAAAAAAAAAAAA#0x00002a.00001f40.0010/3");
         assert!(!is_placeholder(&id) && is_placeholder("AAAAAAAAAAAAAAAAAA"));
     }
 
     #[test]
-    fn changes_that_begin_elsewhere_have_other_ids() {
+    fn changes_with_different_starts_have_different_ids() {
         assert_ne!(synthetic(&at(1)), synthetic(&at(2)));
         assert_eq!(synthetic(&at(1)), synthetic(&at(1)));
     }

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_after_the_end() {
+    fn split_at_or_past_the_end_returns_nothing() {
         let mut text = Characters::from("ab".to_owned());
         assert_eq!(text.split_off(2), Characters::default());
         assert_eq!(Run::split_off(&mut vec![1, 2], 9), Vec::<u8>::new());

@@ -77,14 +77,14 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_cut_or_too_wide_is_none() {
+    fn truncated_or_overlong_number_is_none() {
         assert_eq!(Bytes(&[0x80]).number(), None);
         assert_eq!(Bytes(&[0xff; 10]).number(), None);
         assert_eq!(Bytes(&[0xff; 11]).number(), None);
     }
 
     #[test]
-    fn a_text_that_is_cut_or_no_text_is_none() {
+    fn truncated_or_non_utf8_text_is_none() {
         assert_eq!(Bytes(&[3, b'a', b'b']).text(), None);
         assert_eq!(Bytes(&[1, 0xff]).text(), None);
         assert_eq!(Bytes(&[2, b'a', b'b', b'c']).text(), Some("ab"));

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bound_is_one_of_all_files() {
+    fn size_limit_applies_to_all_files_together() {
         let temporary = tempfile::tempdir().unwrap();
         let mut directory = SpillDirectory::open(temporary.path(), 10).unwrap();
         let (mut one, mut other) =

@@ -454,7 +454,7 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_frame_is_never_another(
+        fn corrupt_frame_never_decodes(
             frame in prop_oneof![change(), undo()],
             at in any::<prop::sample::Index>(),
             flip in 1..=255u8,
@@ -467,14 +467,14 @@ mod tests {
         }
 
         #[test]
-        fn what_is_cut_is_told(frames in frames(), at in any::<prop::sample::Index>()) {
+        fn truncated_frames_do_not_round_trip(frames in frames(), at in any::<prop::sample::Index>()) {
             let bytes = encoded(&frames);
             let cut = &bytes[..at.index(bytes.len())];
             prop_assert!(decoded(cut) != Ok(frames));
         }
 
         #[test]
-        fn any_bytes_are_refused_or_read(bytes in any::<Vec<u8>>()) {
+        fn arbitrary_bytes_never_panic(bytes in any::<Vec<u8>>()) {
             let _ = decoded(&bytes);
             let tables = TableDictionary::default();
             prop_assert!(Frame::from_payload(&bytes, &tables).is_err());
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_one_number_whether_or_not_it_is_the_same_object() {
+    fn equal_table_names_share_one_number() {
         let name = |n: usize| {
             Arc::new(TableName { pdb: None, owner: "SHOP".into(), table: format!("T{n}") })
         };

@@ -192,7 +192,7 @@ proptest! {
 
     // dbz-1914, dbz-1422, dbz-1735
     #[test]
-    fn what_was_rolled_back_is_gone_and_nothing_else(
+    fn exactly_the_rolled_back_changes_are_removed(
         steps in prop::collection::vec(step(), 1..60),
         memory_max_bytes in prop_oneof![Just(0), 500..4_000u64, Just(u64::MAX)],
     ) {
@@ -210,7 +210,7 @@ proptest! {
 }
 
 #[test]
-fn calls_that_are_undone_take_neither_their_row_nor_older_calls() {
+fn undone_lob_calls_remove_neither_their_row_nor_older_calls() {
     let now = Instant::now();
     let mut held = buffer(u64::MAX, 0);
     let calls = |at, row: &str| {
@@ -235,7 +235,7 @@ fn calls_that_are_undone_take_neither_their_row_nor_older_calls() {
 
 // dbz-1917: a rollback also removes large object changes.
 #[test]
-fn calls_go_with_the_insert_of_their_row() {
+fn lob_calls_are_removed_with_the_insert_of_their_row() {
     let now = Instant::now();
     let mut held = buffer(u64::MAX, 0);
     let insert = change(1, Verb::Insert, &format!("{PLACEHOLDER}#1"));

@@ -182,7 +182,7 @@ fn a_transaction_is_due_by_age_and_by_size() {
 }
 
 #[test]
-fn a_journaled_transaction_is_due_by_what_is_new() {
+fn journaled_transaction_is_due_only_for_new_changes() {
     let mut held = Held::new(1 << 20);
     held.add(1, 1..=4);
     held.now += Duration::from_secs(100);
@@ -195,7 +195,7 @@ fn a_journaled_transaction_is_due_by_what_is_new() {
 }
 
 #[test]
-fn a_journaled_transaction_holds_a_restart_by_what_is_new() {
+fn journaled_transaction_holds_the_position_only_for_new_frames() {
     let mut held = Held::new(1 << 20);
     held.add(1, [1, 2]);
     let bounds = |held: &Held| held.buffer.open_bounds().collect::<Vec<_>>();
@@ -230,7 +230,7 @@ fn chunks_are_cut_at_their_size_and_hold_one_frame_at_least() {
 }
 
 #[test]
-fn a_chunk_says_what_it_holds() {
+fn chunk_metadata_describes_its_frames() {
     let mut held = Held::new(1 << 20);
     let session = ClientSession { number: 7, serial: 9, client_id: None };
     let start = Start { at: at(1), user: Some("ANN".to_owned()), session };
@@ -261,7 +261,7 @@ fn a_chunk_says_what_it_holds() {
 }
 
 #[test]
-fn the_end_of_a_commit_is_waited_for() {
+fn tombstones_of_a_commit_wait_until_it_is_stored() {
     let mut held = Held::new(1);
     held.add(1, [1, 2]);
     held.flush(1);
@@ -287,7 +287,7 @@ fn the_tombstones_of_a_rollback_come_at_once() {
 }
 
 #[test]
-fn the_end_of_what_is_released_is_waited_for() {
+fn tombstones_of_a_released_transaction_wait_until_it_is_stored() {
     let mut held = Held::new(1);
     held.add(1, [1]);
     held.flush(1);
@@ -320,7 +320,7 @@ fn frames_come_back_in_order_and_their_rows_are_left_out() {
 }
 
 #[test]
-fn a_restored_transaction_goes_on_with_its_numbers() {
+fn restored_transaction_continues_its_chunk_numbers() {
     let mut held = Held::new(1);
     held.add(1, [1, 2]);
     let records = held.flush(1);
@@ -339,7 +339,7 @@ fn a_restored_transaction_goes_on_with_its_numbers() {
 }
 
 #[test]
-fn a_chunk_of_a_start_that_never_counted_is_not_used() {
+fn chunk_of_an_unacknowledged_generation_is_not_used() {
     let mut held = Held::new(1);
     held.add(1, [1, 2]);
     let records = held.flush(1);
@@ -368,7 +368,7 @@ fn a_chunk_whose_rows_are_mined_again_is_not_used() {
 }
 
 #[test]
-fn of_two_generations_the_later_one_that_counted_is_used() {
+fn newest_acknowledged_generation_of_a_chunk_is_used() {
     let mut held = Held::new(1 << 20);
     held.add(1, [1]);
     let chunk = held.flush(1).remove(0);
@@ -388,7 +388,7 @@ fn of_two_generations_the_later_one_that_counted_is_used() {
 }
 
 #[test]
-fn the_last_record_of_a_key_counts() {
+fn last_record_of_a_key_wins() {
     let mut held = Held::new(1 << 20);
     held.add(1, [1]);
     let first = held.flush(1).remove(0);
@@ -402,7 +402,7 @@ fn the_last_record_of_a_key_counts() {
 }
 
 #[test]
-fn others_are_left_alone() {
+fn foreign_chunks_are_ignored_and_released_ones_removed() {
     let mut held = Held::new(1);
     held.add(1, [1]);
     held.add(2, [2]);
@@ -415,7 +415,7 @@ fn others_are_left_alone() {
 }
 
 #[test]
-fn a_hole_stops_the_start() {
+fn missing_chunk_stops_the_start() {
     let mut held = Held::new(1);
     held.add(1, [1, 2, 3]);
     let records = held.flush(1);
@@ -466,7 +466,7 @@ fn a_damaged_payload_is_found() {
 
 /// An array DELETE: a chunk ends between its rows, and the next one is mined again.
 #[test]
-fn of_rows_at_one_address_those_that_came_back_are_left_out() {
+fn only_restored_rows_at_a_shared_address_are_skipped() {
     let mut held = Held::new(150);
     held.add(1, [1, 2, 2, 2, 2, 2, 2]);
     let records = held.flush(1);

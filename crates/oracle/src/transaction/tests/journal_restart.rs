@@ -162,7 +162,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(500))]
 
     #[test]
-    fn restarts_change_nothing(
+    fn restarts_do_not_change_the_published_records(
         actions in prop::collection::vec((0..4_u8, action()), 1..80),
         runs in prop::collection::vec(run(), 1..6),
     ) {

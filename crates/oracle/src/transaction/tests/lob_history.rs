@@ -188,7 +188,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn what_is_published_was_in_the_table(steps in prop::collection::vec(step(), 1..12)) {
+    fn published_values_match_the_table(steps in prop::collection::vec(step(), 1..12)) {
         let history = History::of(&steps);
         for (_, change) in history.changes_from(0) {
             for lob in &change.lobs {
@@ -218,7 +218,7 @@ proptest! {
     }
 
     #[test]
-    fn a_start_from_the_open_work_gives_the_same_changes(
+    fn restart_from_the_open_work_gives_the_same_changes(
         steps in prop::collection::vec(step(), 1..12),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -237,7 +237,7 @@ proptest! {
 }
 
 #[test]
-fn an_insert_and_what_follows_are_told_apart() {
+fn insert_and_a_following_write_are_separate_changes() {
     let steps = [
         Step {
             row: 0,

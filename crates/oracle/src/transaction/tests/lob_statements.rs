@@ -243,7 +243,7 @@ fn an_insert_of_one_large_value_takes_the_others_from_its_update() {
 }
 
 #[test]
-fn what_an_insert_does_not_name_was_empty() {
+fn lob_that_an_insert_omits_starts_empty() {
     let statement = piece(Verb::Insert, PLACEHOLDER, &[], ROW, &[]);
     let rows = [vec![statement], bind("C", false)].concat();
     assert_eq!(changes(&rows), [format!("insert 1 {} C='large value'@4", made(1))]);
@@ -251,7 +251,7 @@ fn what_an_insert_does_not_name_was_empty() {
 
 // dbz-2184
 #[test]
-fn an_update_after_an_insert_is_its_own_when_the_insert_lacks_nothing() {
+fn update_after_a_complete_insert_is_a_separate_change() {
     let small = update(REAL, &[], &[("C", "small"), ("NC", "NULL"), ("B", "NULL")]);
     let rows = [insert(ROW), small.clone(), small];
     let whole = "insert 1 real C='small'@2 NC=null@2 B=null@2";
@@ -285,7 +285,7 @@ fn an_update_of_a_large_value_is_known_by_its_trim() {
 }
 
 #[test]
-fn an_update_without_a_trim_may_leave_more_behind_it() {
+fn update_without_a_trim_is_unavailable() {
     let expected = format!("update 1 {} C=unavailable@3", made(1));
     assert_eq!(changes(&bind("C", false)), [expected]);
 }
@@ -304,7 +304,7 @@ fn an_update_of_a_column_and_a_large_value_is_one_change() {
 }
 
 #[test]
-fn a_block_may_name_the_row_as_it_was() {
+fn block_may_identify_the_row_by_its_old_values() {
     let rows = [vec![update(PLACEHOLDER, &[("NAME", "b")], &[])], bind("C", true)].concat();
     assert_eq!(changes(&rows), [format!("update 1 {} C='large value'@5", made(1))]);
 }
@@ -330,7 +330,7 @@ fn offsets_and_amounts_count_code_points() {
 }
 
 #[test]
-fn a_row_with_its_id_is_a_change_as_it_is() {
+fn row_with_a_real_row_id_is_a_complete_change() {
     let rows = [
         update(REAL, &[("NAME", "b")], &[]),
         update(REAL, &[], &[("C", "EMPTY")]),
@@ -350,7 +350,7 @@ fn a_call_of_dbms_lob_on_an_unseen_value_is_unavailable() {
 }
 
 #[test]
-fn calls_that_say_all_of_a_value_make_it_known() {
+fn calls_that_cover_a_whole_value_make_it_known() {
     let rows = [
         internal(REAL),
         trim("C", 0),
@@ -457,7 +457,7 @@ fn rows_of_large_objects_find_their_row_by_value() {
 }
 
 #[test]
-fn an_update_joins_no_insert_that_it_cannot_name() {
+fn lob_row_does_not_join_an_update_that_lacks_its_columns() {
     let image: &[(&str, &str)] = &[("ID", "7"), ("PRICE", "2")];
     let statement = update(PLACEHOLDER, &[("NAME", "b")], &[]);
     let rows = [statement, edit_of(image, PLACEHOLDER, "C", write_edit("C", 1, "x"))];
@@ -465,7 +465,7 @@ fn an_update_joins_no_insert_that_it_cannot_name() {
 }
 
 #[test]
-fn a_call_without_a_head_goes_on_from_its_locator() {
+fn bare_call_uses_the_preceding_locator() {
     let locator = lob(REAL, head(ROW, "C"), LobEdit::Locator);
     let call = |edit| lob(REAL, None, edit);
     let rows = [
@@ -479,7 +479,7 @@ fn a_call_without_a_head_goes_on_from_its_locator() {
 }
 
 #[test]
-fn a_call_without_a_head_or_a_locator_of_its_own_opens_nothing() {
+fn bare_call_without_a_fresh_locator_opens_no_change() {
     let locator = lob(REAL, head(ROW, "C"), LobEdit::Locator);
     let call = |edit| lob(REAL, None, edit);
     let write = || call(write_edit("C", 1, "once"));
@@ -489,7 +489,7 @@ fn a_call_without_a_head_or_a_locator_of_its_own_opens_nothing() {
 }
 
 #[test]
-fn a_call_that_follows_no_locator_is_an_error_of_its_own() {
+fn call_without_a_locator_is_a_separate_undecodable_change() {
     let rows = [update(PLACEHOLDER, &[], &[]), lob(PLACEHOLDER, None, LobEdit::Trim { length: 9 })];
     let lines = changes(&rows);
     assert_eq!(lines[0], format!("update 1 {}", made(1)));
@@ -522,7 +522,7 @@ fn skipped_values_are_grouped_and_not_kept() {
 }
 
 #[test]
-fn what_is_open_is_told_until_it_is_closed() {
+fn open_change_is_reported_until_it_is_dropped() {
     let mut assembler = assembler(LobMode::Reselect);
     assert!(give(&mut assembler, internal(PLACEHOLDER), 4).is_empty());
     assert_eq!(assembler.open().collect::<Vec<_>>(), [(key(), at(4))], "a locator is work, too");

@@ -93,7 +93,7 @@ fn places(outcome: &Outcome) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_listed_and_cannot_be_opened_is_gone() {
+async fn listed_log_that_cannot_be_opened_counts_as_missing() {
     let plain = SimulationSettings::seeded(3);
     let of_two = SimulationSettings { threads: 2, ..plain.clone() };
     let in_pdb = SimulationSettings { pdbs: 1, is_in_pdb: true, ..plain.clone() };
@@ -111,7 +111,7 @@ async fn a_log_that_is_listed_and_cannot_be_opened_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn to_forget_what_was_released_allows_no_step_forward() {
+async fn forget_released_does_not_permit_a_forward_move() {
     let desk = Desk::new(SimulationSettings::seeded(3));
     let left =
         async |more| desk.set(5, 2, more).await.unwrap().text("released_xids").map(str::to_owned);
@@ -126,7 +126,7 @@ async fn to_forget_what_was_released_allows_no_step_forward() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resnapshot_passes_a_gap_only_where_it_makes_up_for_it() {
+async fn resnapshot_skips_a_gap_only_for_all_tables_or_with_allow_skip() {
     let desk = Desk::new(SimulationSettings::seeded(3));
     let table = desk.simulation.tables_now().into_keys().next().unwrap().to_string();
     let (stored, one) = (desk.at(1), json!({ "tables": [table.to_lowercase()] }));
@@ -147,7 +147,7 @@ async fn a_resnapshot_passes_a_gap_only_where_it_makes_up_for_it() {
 }
 
 #[tokio::test]
-async fn no_signal_is_written_that_a_first_start_would_pass_over() {
+async fn signals_are_rejected_before_the_first_offset_is_stored() {
     let Desk { bench, .. } = Desk::new(SimulationSettings::seeded(3));
     let asked = [
         ("resnapshot", json!({ "all": true, "reason": "a test" })),
@@ -161,7 +161,7 @@ async fn no_signal_is_written_that_a_first_start_would_pass_over() {
 }
 
 #[tokio::test]
-async fn a_resnapshot_waits_for_a_transaction_that_has_changes_in_the_gap() {
+async fn resnapshot_is_rejected_while_a_transaction_from_the_gap_is_open() {
     let desk = Desk::new(SimulationSettings::seeded(3));
     let open = desk.simulation.open_now()[0].key;
     // Switch logs until no online log contains the transaction's changes.
@@ -175,7 +175,7 @@ async fn a_resnapshot_waits_for_a_transaction_that_has_changes_in_the_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resnapshot_follows_one_that_runs_and_behind_a_gap_takes_its_place() {
+async fn resnapshot_queues_after_a_running_one_or_replaces_it_after_a_gap() {
     let desk = Desk::new(SimulationSettings::seeded(3));
     let (mut stored, all) = (desk.at(1), json!({ "all": true, "allow_skip": true }));
     stored.set("snapshot", r#"{"v":1,"complete":false,"tables":{}}"#);
@@ -187,7 +187,7 @@ async fn a_resnapshot_follows_one_that_runs_and_behind_a_gap_takes_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_reports_say_what_a_start_would_find() {
+async fn journal_and_transaction_reports_match_the_recoverable_state() {
     let simulation = Simulation::at(SimulationSettings::seeded(5), 200);
     let sessions = Simulated::of(&simulation);
     // A heartbeat advances the position past the last chunk.
@@ -228,7 +228,7 @@ async fn the_reports_say_what_a_start_would_find() {
 }
 
 #[test]
-fn the_samples_of_the_connector_for_kafka_connect_are_read_and_lose_nothing() {
+fn kafka_connect_offsets_round_trip_without_loss() {
     let old = json!({
         "v": 1, "resume_scn": 123_456_789, "last_commit_scn": 123_456_800, "last_commit_xid": "3:7.21.1042",
         "last_commit_thread": 1, "event_index": 2, "journal_generation": 4, "schema_epoch": 1,
@@ -249,7 +249,7 @@ fn the_samples_of_the_connector_for_kafka_connect_are_read_and_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_of_that_connector_inside_of_a_transaction_is_gone_on_from() {
+async fn task_resumes_from_a_kafka_connect_offset_inside_a_transaction() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     let bench = Bench::new(Simulated::of(&simulation));
     let mut task = bench.start(None).await.unwrap();

@@ -41,7 +41,7 @@ fn holds(case: Case<'_>) {
 }
 
 #[test]
-fn tables_that_came_and_went_before_they_are_read() {
+fn tables_created_and_dropped_before_they_are_mined() {
     use Quirk::*;
     holds(Case {
         seed: 16_494_114_470_084_023_421,
@@ -69,7 +69,7 @@ fn tables_that_came_and_went_before_they_are_read() {
 }
 
 #[test]
-fn a_ddl_whose_transaction_has_ended_and_whose_key_is_used_again() {
+fn ddl_whose_transaction_id_is_reused() {
     use Quirk::*;
     holds(Case {
         seed: 14_909_225_543_577_717_750,
@@ -84,7 +84,7 @@ fn a_ddl_whose_transaction_has_ended_and_whose_key_is_used_again() {
 }
 
 #[test]
-fn a_part_of_a_transaction_whose_commit_has_no_address() {
+fn partly_acknowledged_transaction_whose_commit_has_no_address() {
     use Quirk::*;
     holds(Case {
         seed: 1_283_137_695_612_320_328,
@@ -112,7 +112,7 @@ fn a_part_of_a_transaction_whose_commit_has_no_address() {
 /// The rows of an array DELETE share a redo address. When a journal chunk ended between them, the
 /// later rows were mistaken for restored ones and lost.
 #[test]
-fn rows_at_one_address_that_a_chunk_of_the_journal_parts() {
+fn rows_sharing_an_address_across_journal_chunks_are_kept() {
     use Quirk::*;
     holds(Case {
         seed: 12_995_180_501_351_377_377,
@@ -137,7 +137,7 @@ fn rows_at_one_address_that_a_chunk_of_the_journal_parts() {
 /// A ROLLBACK row of the slot's earlier transaction has no sequence or address, so every step of
 /// its log reads it again. It used to close the current transaction's pending LOB change.
 #[test]
-fn the_end_of_an_earlier_transaction_of_the_slot_closes_nothing() {
+fn earlier_rollback_in_the_same_slot_closes_no_lob_change() {
     use Quirk::*;
     holds(Case {
         seed: 1_460_838_685_716_876_326,
@@ -170,7 +170,7 @@ fn the_end_of_an_earlier_transaction_of_the_slot_closes_nothing() {
 /// The row that ends a rollback to a savepoint has no sequence or address, so every step of its log
 /// reads it again. It used to close a LOB change that its transaction had begun later.
 #[test]
-fn the_end_of_a_rollback_to_a_savepoint_closes_nothing_later() {
+fn reread_savepoint_rollback_closes_no_later_lob_change() {
     use Quirk::*;
     holds(Case {
         seed: 4_760_966_915_330_156_882,
@@ -198,7 +198,7 @@ fn the_end_of_a_rollback_to_a_savepoint_closes_nothing_later() {
 /// A row of a dropped object ended a step under the online dictionary, but was not selected when
 /// the step was repeated with a redo dictionary. A late row after it then moved the mark past it.
 #[test]
-fn a_row_of_an_object_that_is_gone_ends_a_step_in_both_readings() {
+fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     use Quirk::*;
     let plan = Plan {
         settings: SimulationSettings {
@@ -239,7 +239,7 @@ fn a_row_of_an_object_that_is_gone_ends_a_step_in_both_readings() {
 /// A restart from a position without a redo address used an unacknowledged chunk. That dropped the
 /// rows of an earlier transaction with the same id.
 #[test]
-fn chunks_behind_a_position_without_address_are_mined_again() {
+fn chunks_after_a_position_without_an_address_are_mined_again() {
     use Quirk::*;
     let plan = Plan {
         settings: SimulationSettings {

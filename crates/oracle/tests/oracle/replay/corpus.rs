@@ -48,7 +48,7 @@ fn stop(records: usize, acknowledged: u8) -> Stop {
 /// dbz-2779: a transaction that is open at the first start and commits after a restart is delivered
 /// completely. Earlier commits are not delivered.
 #[test]
-fn what_is_open_at_the_first_start_arrives_whole_after_a_restart() {
+fn transaction_open_at_the_first_start_is_complete_after_a_restart() {
     hold(&[Quirk::LateStrands, Quirk::MissingStart], Delivery::AtLeastOnce);
 }
 
@@ -67,7 +67,7 @@ fn an_update_of_a_new_row_with_large_objects_is_delivered() {
 /// dbz-1914, dbz-1422, dbz-1735, dbz-1917: a rollback to a savepoint undoes all later changes,
 /// including LOB writes, even across mining steps.
 #[test]
-fn a_rollback_to_a_savepoint_takes_back_what_is_behind_it() {
+fn rollback_to_a_savepoint_undoes_all_later_changes() {
     let rollbacks = [Quirk::PartialXid, Quirk::ZeroAddress, Quirk::ArrayDeletes, Quirk::LobPieces];
     hold(&rollbacks, Delivery::AtLeastOnce);
 }
@@ -82,13 +82,13 @@ fn hidden_columns_and_rows_without_statements_change_nothing() {
 
 /// dbz-2683: START rows with an all-zero transaction id open no transaction.
 #[test]
-fn start_rows_of_zeros_open_nothing() {
+fn start_rows_with_a_zero_xid_open_no_transaction() {
     hold(&[Quirk::ZeroXid], Delivery::AtLeastOnce);
 }
 
 /// dbz-2781, dbz-2475: the position follows the database even if no captured table changes.
 #[test]
-fn the_position_goes_on_where_nothing_captured_changes() {
+fn position_advances_without_captured_changes() {
     let simulation = Simulation::at(SimulationSettings::seeded(4), 100);
     let others = TableFilter::new(&[r"NOBODY\..*".to_owned()], &[], false).unwrap();
     let records = Watch::first(&simulation, |it| it.tables = others).run().records();
@@ -106,7 +106,7 @@ fn the_position_goes_on_where_nothing_captured_changes() {
 /// The database no longer lists the transaction, but its session is alive, so its end may still
 /// arrive.
 #[test]
-fn a_transaction_whose_session_lives_is_no_orphan() {
+fn transaction_with_a_live_session_is_not_an_orphan() {
     let released = |is_alive: bool| {
         let orphans = SimulationSettings::seeded(7).with(Quirk::Orphans);
         let simulation = Simulation::at(orphans, 100);
@@ -121,7 +121,7 @@ fn a_transaction_whose_session_lives_is_no_orphan() {
 /// dbz-1599: column exclusions also apply to columns added by DDL, and to earlier rows decoded with
 /// a redo dictionary.
 #[test]
-fn columns_that_a_ddl_brings_are_left_out() {
+fn column_exclusions_apply_to_added_columns() {
     let shown = |patterns: &[String]| {
         let has_added = |record: &&SourceRecord| {
             record.hw.is_some() && value(record)["after"].to_string().contains("\"ADDED_")

@@ -362,7 +362,7 @@ fn is_same_number(value: &str, text: &str) -> bool {
 }
 
 #[test]
-fn values_that_only_look_alike_are_told_apart() {
+fn similar_looking_values_are_distinguished() {
     assert!(is_same_text("2024-05-06 07:08:09.5+02:00", "2024-05-06 07:08:09.500 +02:00"));
     assert!(is_same_text("-1-11", "-0001-11") && is_same_text("0.5", ".5"));
     for (value, text) in [

@@ -207,38 +207,38 @@ fn hold<S: Strategy<Value = Plan>>(cases: u32, plans: impl Fn() -> S + Sync) {
 }
 
 #[test]
-fn a_restart_delivers_what_was_not_acknowledged() {
+fn restart_delivers_the_unacknowledged_changes() {
     hold(cases(), plan);
 }
 
 #[test]
-fn snapshot_and_stream_together_are_the_tables() {
+fn snapshot_plus_stream_equals_the_tables() {
     hold(cases() / 5, joined);
 }
 
 #[test]
-fn both_hold_through_driver_and_double() {
+fn replay_and_snapshot_properties_hold_through_the_driver() {
     hold(cases() / 20, || wire::wired(prop_oneof![2 => plan(), 1 => joined()], 1));
 }
 
 #[test]
-fn a_parallel_snapshot_and_the_stream_together_are_the_tables() {
+fn parallel_snapshot_plus_stream_equals_the_tables() {
     // One runner, and too few histories for the statistics that `hold` requires.
     let trial = Trial { cases: cases() / 10, ..Trial::default() };
     trial.run(0, &wire::wired(joined(), 3)).unwrap();
 }
 
 #[test]
-fn to_mine_again_loses_nothing_and_brings_nothing_twice() {
+fn mining_again_loses_and_repeats_nothing() {
     hold(cases() / 10, || edited(Intent::MineAgain));
 }
 
 #[test]
-fn without_the_last_commit_what_lies_behind_the_scn_comes_again() {
+fn clearing_the_last_commit_redelivers_changes_after_the_scn() {
     hold(cases() / 10, || edited(Intent::DeliverAgain));
 }
 
 #[test]
-fn to_skip_forward_leaves_out_what_lies_before_and_nothing_else() {
+fn skipping_forward_omits_only_earlier_changes() {
     hold(cases() / 10, || edited(Intent::SkipForward));
 }

@@ -41,7 +41,7 @@ fn snapshot_of(table: &str) -> Value {
 }
 
 #[test]
-fn a_chunk_is_halved_where_undo_is_gone_and_the_smallest_stops() {
+fn chunk_is_halved_on_snapshot_too_old_and_fails_at_the_minimum() {
     let simulation = of_rows(2_100);
     let mut watch = Watch::first(&simulation, |settings| {
         initial(settings);
@@ -58,7 +58,7 @@ fn a_chunk_is_halved_where_undo_is_gone_and_the_smallest_stops() {
 }
 
 #[test]
-fn the_first_and_the_last_row_say_so_and_named_tables_come_first() {
+fn first_and_last_rows_are_marked_and_named_tables_come_first() {
     let mut watch = Watch::first(&of_rows(5), |settings| {
         initial(settings);
         settings.snapshot.first_tables = vec![ORDERS.to_lowercase()];
@@ -71,7 +71,7 @@ fn the_first_and_the_last_row_say_so_and_named_tables_come_first() {
 }
 
 #[test]
-fn with_a_snapshot_alone_no_change_comes() {
+fn snapshot_only_mode_delivers_no_changes() {
     let mut watch = Watch::first(&of_rows(5), |it| it.snapshot.mode = SnapshotMode::Only);
     assert_eq!(watch.run().events("snapshot-complete").len(), 1);
     let is_of_snapshot = |came: &Value| came["source"]["commit_scn"].is_null();
@@ -79,7 +79,7 @@ fn with_a_snapshot_alone_no_change_comes() {
 }
 
 #[test]
-fn a_table_is_not_read_by_columns_that_it_has_no_more() {
+fn snapshot_stops_instead_of_reading_with_a_stale_layout() {
     let simulation = Simulation::at(sparing(1).with(Quirk::Ddl), 20);
     let mut watch = Watch::first(&simulation, |it| it.snapshot.mode = SnapshotMode::Only);
     simulation.run(1_500);
@@ -87,7 +87,7 @@ fn a_table_is_not_read_by_columns_that_it_has_no_more() {
 }
 
 #[test]
-fn a_signal_reads_its_table_and_a_pause_outlives_a_restart() {
+fn signal_snapshots_its_table_and_a_pause_survives_a_restart() {
     let mut watch = Watch::first(&of_rows(20), |_| {});
     assert_eq!(watch.send(&json!({"type": "snapshot-pause"})), "rejected");
     assert_eq!(watch.send(&snapshot_of("SHOP.NONE")), "invalid");
@@ -103,7 +103,7 @@ fn a_signal_reads_its_table_and_a_pause_outlives_a_restart() {
 }
 
 #[test]
-fn a_snapshot_that_is_asked_for_waits_for_one_that_runs_and_is_not_stopped_with_it() {
+fn queued_snapshot_survives_stopping_the_running_one() {
     let mut watch = Watch::first(&of_rows(20), initial);
     assert_eq!(watch.send(&snapshot_of(ORDERS)), "ok");
     assert_eq!(watch.offset().0["snapshot_pending"], ORDERS);
@@ -115,7 +115,7 @@ fn a_snapshot_that_is_asked_for_waits_for_one_that_runs_and_is_not_stopped_with_
 }
 
 #[test]
-fn a_predicate_that_the_database_refuses_does_not_get_into_the_offset() {
+fn rejected_predicate_is_not_stored_in_the_offset() {
     let mut watch = Watch::first(&of_rows(5), |_| {});
     let signal = json!({"type": "snapshot", "data": {"tables": [ORDERS], "predicate": "NO > 1"}});
     assert_eq!(watch.send(&signal), "invalid");
@@ -125,7 +125,7 @@ fn a_predicate_that_the_database_refuses_does_not_get_into_the_offset() {
 }
 
 #[test]
-fn a_snapshot_is_stopped_by_the_signal_right_behind_its_own() {
+fn stop_signal_cancels_the_snapshot_requested_just_before() {
     let mut watch = Watch::first(&of_rows(5), |_| {});
     assert_eq!(watch.send(&snapshot_of(ORDERS)), "ok");
     assert_eq!(watch.send(&json!({"type": "snapshot-stop"})), "ok");
@@ -180,7 +180,7 @@ fn begun(rewrite: fn(&mut RedoRow)) -> Vec<Value> {
 }
 
 #[test]
-fn a_table_that_joins_with_rows_is_read_and_an_empty_one_is_not() {
+fn new_table_is_snapshotted_only_if_it_arrives_with_rows() {
     fn created(row: &mut RedoRow) -> Option<(String, &mut String)> {
         let (table, is_ddl) = (row.table.clone()?, row.operation == Operation::Ddl);
         Some((table, row.sql_redo.as_mut().filter(|sql| is_ddl && sql.starts_with("CREATE"))?))
@@ -201,7 +201,7 @@ fn a_table_that_joins_with_rows_is_read_and_an_empty_one_is_not() {
 }
 
 #[test]
-fn rows_of_a_partition_that_came_without_a_ddl_are_captured() {
+fn rows_of_a_partition_created_without_ddl_are_captured() {
     let sales = |is_hidden: bool| {
         let settings = sparing(1).with(Quirk::Partitions);
         // No DDL occurs this early.

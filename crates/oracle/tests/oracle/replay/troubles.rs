@@ -13,7 +13,7 @@ use highwater_oracle_sim::{Call, Moment, Quirk, Simulation, SimulationSettings, 
 use crate::replay::watch::{Watch, sparing};
 
 #[test]
-fn redo_that_was_purged_while_nobody_read_stops_the_next_start() {
+fn redo_purged_during_downtime_stops_the_next_start() {
     let simulation = Simulation::at(SimulationSettings::seeded(1), 100);
     let mut watch = Watch::first(&simulation, |_| {});
     watch.catch_up().unwrap();
@@ -24,7 +24,7 @@ fn redo_that_was_purged_while_nobody_read_stops_the_next_start() {
 }
 
 #[test]
-fn another_incarnation_stops_the_task_and_each_start_after_it() {
+fn new_incarnation_stops_the_task_and_every_later_start() {
     let simulation = Simulation::at(SimulationSettings::seeded(1).with(Quirk::NewIncarnation), 100);
     let mut watch = Watch::first(&simulation, |_| {});
     assert_eq!(watch.follow(), Err(Code::Topology));
@@ -32,7 +32,7 @@ fn another_incarnation_stops_the_task_and_each_start_after_it() {
 }
 
 #[test]
-fn what_was_discarded_for_its_age_is_told_and_must_not_commit_after_a_restart() {
+fn discarded_transaction_is_reported_and_its_later_commit_is_fatal() {
     let simulation = Simulation::at(SimulationSettings::seeded(1), 300);
     simulation.switch_log(RedoThread(1));
     let age = AgeLimit { max: Some(Duration::ZERO), action: AgeAction::Discard };
@@ -62,7 +62,7 @@ fn a_row_without_a_statement_stops_the_task_or_is_a_dead_letter() {
 }
 
 #[test]
-fn a_quiet_database_that_is_back_is_not_lost_any_more() {
+fn reconnect_to_an_idle_database_clears_the_lost_state() {
     let simulation = Simulation::at(SimulationSettings::seeded(1), 100);
     let mut watch = Watch::first(&simulation, |_| {});
     watch.catch_up().unwrap();
@@ -73,7 +73,7 @@ fn a_quiet_database_that_is_back_is_not_lost_any_more() {
 }
 
 #[test]
-fn what_definitions_do_is_told() {
+fn ddl_handling_is_reported_as_events() {
     let simulation = Simulation::at(sparing(2).with(Quirk::Ddl), 100);
     let mut watch = Watch::first(&simulation, |_| {});
     simulation.run(3_000);
@@ -92,7 +92,7 @@ fn tables_are_described_before_they_have_a_change() {
 }
 
 #[test]
-fn a_quiet_database_brings_nothing_from_before_an_scn_that_was_set() {
+fn idle_database_delivers_nothing_from_before_a_set_scn() {
     let simulation = Simulation::at(SimulationSettings::seeded(1), 100);
     let mut watch = Watch::first(&simulation, |_| {});
     watch.run();
@@ -116,7 +116,7 @@ fn a_quiet_database_brings_nothing_from_before_an_scn_that_was_set() {
 }
 
 #[test]
-fn a_journal_that_is_gone_stops_before_a_part_of_a_transaction_is_published() {
+fn lost_journal_stops_the_task_before_a_partial_transaction() {
     let simulation = Simulation::at(SimulationSettings::seeded(2), 100);
     let mut watch = Watch::first(&simulation, |it| it.journal.threshold = Duration::ZERO);
     simulation.run(500);
@@ -142,7 +142,7 @@ fn a_journal_that_is_gone_stops_before_a_part_of_a_transaction_is_published() {
 }
 
 #[test]
-fn values_of_columns_that_are_left_out_are_not_in_the_journal_and_the_others_arrive() {
+fn excluded_columns_are_not_journaled_and_the_others_arrive() {
     let run = |patterns: &[String]| {
         let simulation = Simulation::new(SimulationSettings::seeded(2).with(Quirk::LobPieces));
         let mut watch = Watch::first(&simulation, |it| {
@@ -170,7 +170,7 @@ fn values_of_columns_that_are_left_out_are_not_in_the_journal_and_the_others_arr
 }
 
 #[test]
-fn what_was_committed_before_an_error_is_delivered() {
+fn commits_before_an_error_are_delivered() {
     let simulation = Simulation::new(SimulationSettings::seeded(3).with(Quirk::LobPieces));
     let mut watch = Watch::first(&simulation, |it| it.lobs.max_bytes = 300);
     simulation.run(1_000);
@@ -182,7 +182,7 @@ fn what_was_committed_before_an_error_is_delivered() {
 }
 
 #[test]
-fn an_orphan_whose_only_change_waits_for_large_objects_does_not_hold_the_position() {
+fn orphan_with_only_a_pending_lob_change_does_not_hold_the_position() {
     for seed in 1..=4 {
         let simulation = Simulation::new(
             SimulationSettings::seeded(seed).with(Quirk::Orphans).with(Quirk::LobPieces),

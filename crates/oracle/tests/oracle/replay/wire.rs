@@ -112,7 +112,7 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
 
 /// In `make test`, each response gets one of the faults. With more cases, each gets all of them.
 #[test]
-fn a_fault_at_any_answer_loses_nothing() {
+fn fault_at_any_response_loses_nothing() {
     let whole = Run::of(&short(Profile::V19, Vec::new()));
     let answers = whole.served.unwrap().double.messages() - IDLE_ANSWERS;
     assert!(answers > 100, "{answers}");

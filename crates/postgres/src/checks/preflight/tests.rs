@@ -59,7 +59,7 @@ fn plan_of(
 }
 
 #[test]
-fn a_publication_is_made_for_the_captured_tables() {
+fn publication_is_created_for_the_captured_tables() {
     let tables = [table(1, "a"), table(2, "b")];
     assert_eq!(
         plan_of(&[("table.include.list", "public.a")], &tables, None, true),
@@ -70,7 +70,7 @@ fn a_publication_is_made_for_the_captured_tables() {
 }
 
 #[test]
-fn only_what_is_missing_is_added() {
+fn only_unpublished_tables_are_added() {
     let tables = [table(1, "a"), table(2, "b")];
     assert_eq!(plan_of(&[], &tables, Some(&[1]), false), Ok(Plan::Add(vec![2])));
     assert_eq!(plan_of(&[], &tables, Some(&[1, 2]), false), Ok(Plan::Keep));
@@ -153,7 +153,7 @@ fn every_published_table_that_blocks_updates_is_reported_even_if_it_is_not_captu
 }
 
 #[test]
-fn a_column_list_must_hold_the_identity() {
+fn column_list_must_include_the_replica_identity() {
     let checked = |table: Table, columns: &[(i16, &str)]| {
         let columns =
             Some(columns.iter().map(|(number, name)| (*number, (*name).to_owned())).collect());
@@ -168,7 +168,7 @@ fn a_column_list_must_hold_the_identity() {
 }
 
 #[test]
-fn the_server_must_be_able_to_serve() {
+fn unsuitable_server_settings_are_rejected() {
     let fine = || Capacity {
         wal_level: "logical".to_owned(),
         slots: 10,
@@ -188,12 +188,12 @@ fn the_server_must_be_able_to_serve() {
 }
 
 #[test]
-fn a_missing_publication_behind_a_position_is_refused() {
+fn missing_publication_is_rejected_after_the_first_start() {
     assert_eq!(plan_of(&[], &[table(1, "a")], None, false), Err(code::PUBLICATION));
 }
 
 #[test]
-fn statements_name_tables_exactly_and_few_at_a_time() {
+fn statements_quote_names_and_batch_tables() {
     let pairs = [("publication.name", "my \"pub\""), ("publish.via.partition.root", "true")];
     let tables: Vec<Table> = (1..=201)
         .map(|oid| Table { name: TableName::new("My.S", "t"), ..table(oid, "") })

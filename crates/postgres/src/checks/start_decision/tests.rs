@@ -53,7 +53,7 @@ fn resumed(stored: &StoredOffset) -> Result<Action, &'static str> {
 }
 
 #[test]
-fn nothing_at_all_is_a_first_start() {
+fn no_offset_and_no_slot_is_a_first_start() {
     assert_eq!(with(None, None, Adopt::No), Ok(Action::Begin));
 }
 
@@ -121,7 +121,7 @@ fn a_slot_without_an_offset_is_refused() {
 }
 
 #[test]
-fn a_slot_without_an_offset_is_taken_over_when_told() {
+fn slot_without_an_offset_is_adopted_when_configured() {
     assert_eq!(with(None, Some(&slot()), Adopt::Stream), Ok(Action::Adopt(Lsn(800))));
     assert_eq!(with(None, Some(&slot()), Adopt::Resnapshot), Ok(Action::DropAndBegin));
 }
@@ -204,13 +204,13 @@ fn a_position_below_confirmed_flush_is_refused_with_both_numbers() {
 }
 
 #[test]
-fn a_position_at_confirmed_flush_goes_on() {
+fn position_at_confirmed_flush_resumes() {
     let position = stored(State::Streaming, 800);
     assert_eq!(resumed(&position), Ok(Action::Resume(Box::new(position))));
 }
 
 #[test]
-fn an_offset_without_identity_is_given_the_servers() {
+fn offset_without_identity_gets_the_server_identity() {
     let bare = StoredOffset {
         slot: None,
         system_id: None,

@@ -157,7 +157,7 @@ fn stored(offset: &SourceOffset) -> StoredOffset {
 }
 
 #[test]
-fn positions_inside_and_behind_a_transaction() {
+fn positions_inside_and_after_a_transaction() {
     let mut engine = engine(&offset(10));
     let messages = [begin(20), relation(1, 0), insert(1, 1, 0), insert(1, 2, 0), commit(20, 25)];
     let records = records(run(&mut engine, &messages).unwrap());
@@ -174,7 +174,7 @@ fn positions_inside_and_behind_a_transaction() {
 }
 
 #[test]
-fn a_changed_key_is_a_row_deleted_and_a_row_created() {
+fn key_change_becomes_a_delete_and_a_create() {
     let key = |n: u32| Bytes::from(format!(r#"{{"id":{n}}}"#));
     let (old, new) = (Some(OldTuple::Key(tuple(1, 1))), tuple(2, 1));
     let delete = Message::Delete { relation: 1, old: OldTuple::Key(tuple(2, 1)) };
@@ -215,7 +215,7 @@ fn a_changed_key_is_a_row_deleted_and_a_row_created() {
 }
 
 #[test]
-fn a_record_without_key_has_its_partition() {
+fn record_without_a_key_goes_to_partition_0() {
     let (cascade, restart_identity, relations) = (false, false, vec![1]);
     let truncate = Message::Truncate { relations, cascade, restart_identity };
     let mut engine = engine_of(&tables(), &offset(10), Vec::new());
@@ -225,7 +225,7 @@ fn a_record_without_key_has_its_partition() {
 }
 
 #[test]
-fn what_lies_below_a_tables_point_is_part_of_its_snapshot() {
+fn changes_before_the_snapshot_point_are_skipped() {
     let mut offset = offset(10);
     let table = TableName::new("public", "t1");
     offset.snapshot = vec![TableProgress { table, point: Some(Lsn(30)), done: true }];
@@ -249,7 +249,7 @@ fn what_lies_below_a_tables_point_is_part_of_its_snapshot() {
 }
 
 #[test]
-fn idle_is_never_said_too_early() {
+fn idle_position_waits_for_commits_and_stored_records() {
     let mut engine = engine(&offset(10));
     let nothing = (Lsn(10), None);
     assert!(engine.idle(nothing).is_none(), "nothing new");
@@ -268,7 +268,7 @@ fn idle_is_never_said_too_early() {
 }
 
 #[test]
-fn a_transaction_that_does_not_come_again_is_missed() {
+fn partly_delivered_transaction_must_be_resent() {
     let mut partly = offset(10);
     partly.partial = Some(Partial { commit_lsn: Lsn(20), event_index: 2 });
     let code = |result: Result<Vec<SourceItem>, ConnectorError>| result.unwrap_err().code;
@@ -280,7 +280,7 @@ fn a_transaction_that_does_not_come_again_is_missed() {
 }
 
 #[test]
-fn a_description_that_was_lost_takes_no_position_back() {
+fn repeated_description_does_not_rewind_the_position() {
     let mut partly = offset(10);
     let partial = Partial { commit_lsn: Lsn(20), event_index: 2 };
     partly.partial = Some(partial);
@@ -291,7 +291,7 @@ fn a_description_that_was_lost_takes_no_position_back() {
 }
 
 #[test]
-fn what_does_not_belong_into_the_stream_is_refused() {
+fn unexpected_messages_are_rejected() {
     let refused = |messages: &[Message]| {
         let code = run(&mut engine(&offset(10)), messages).unwrap_err().code;
         assert_eq!(code, code::STREAM, "{messages:?}");
@@ -304,7 +304,7 @@ fn what_does_not_belong_into_the_stream_is_refused() {
 }
 
 #[test]
-fn a_row_above_the_limit_is_named_only_where_it_matters() {
+fn oversized_row_fails_only_in_a_captured_table() {
     let cut = |table: u32| {
         let mut wire = vec![b'I'];
         wire.extend(table.to_be_bytes());
@@ -411,7 +411,7 @@ proptest! {
 
     /// The central property, for any history, any crash points and any stored offset.
     #[test]
-    fn exactly_the_rest_comes_again(
+    fn restart_produces_exactly_the_remaining_records(
         routing in prop_oneof![Just(trail()), Just(tables())],
         history in history(),
         point in 95..140_u64,

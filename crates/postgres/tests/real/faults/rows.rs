@@ -70,7 +70,7 @@ async fn tolerated_rows_leave_a_gap_with_table_key_and_position() {
 }
 
 #[tokio::test]
-async fn a_table_with_bytes_that_are_no_text_can_be_left_out() {
+async fn table_with_invalid_utf8_can_be_excluded() {
     let mut rig = in_encoding("SQL_ASCII").await;
     rig.stream("select").await;
     rig.sql(r"insert into t values (1, E'\377')").await;

@@ -81,7 +81,7 @@ fn versions(state: &ConfigState) -> Vec<(&str, &str)> {
 }
 
 #[test]
-fn connectors_are_made_changed_and_deleted_with_their_files() {
+fn connectors_are_created_updated_and_deleted_with_their_files() {
     let mut state = ConfigState::default();
     let both = look(&[("a", wants("a", 1)), ("b", wants("b", 1))]);
     follow(&mut state, std::slice::from_ref(&both));
@@ -104,7 +104,7 @@ fn a_folder_without_files_deletes_nothing() {
 }
 
 #[test]
-fn a_connector_that_is_deleted_by_hand_is_let_go_though_the_folder_is_empty() {
+fn manually_deleted_connector_is_released_despite_an_empty_folder() {
     let mut state = ConfigState::default();
     follow(&mut state, &[look(&[("a", wants("a", 1))])]);
     let deleted = config_records::delete("c", "a", state.tasks("a"));
@@ -114,7 +114,7 @@ fn a_connector_that_is_deleted_by_hand_is_let_go_though_the_folder_is_empty() {
 }
 
 #[test]
-fn what_others_made_is_changed_and_let_go() {
+fn connector_created_elsewhere_is_updated_but_not_deleted() {
     let mut state = made_by_hand("a");
     let file = ("x", wants("x", 1));
     follow(&mut state, &[look(&[("a", wants("a", 7)), file.clone()])]);
@@ -127,7 +127,7 @@ fn what_others_made_is_changed_and_let_go() {
 }
 
 #[test]
-fn a_file_that_is_bad_now_keeps_its_connector() {
+fn invalid_file_keeps_its_connector() {
     let mut state = ConfigState::default();
     follow(&mut state, &[look(&[("a", wants("a", 1)), ("b", wants("b", 1))])]);
     let bad = look(&[("a", Found::Read(Err("odd".to_owned()))), ("b", Found::Unsettled)]);
@@ -140,7 +140,7 @@ fn a_file_that_is_bad_now_keeps_its_connector() {
 }
 
 #[test]
-fn a_file_under_another_name_takes_its_connector_along() {
+fn renamed_file_keeps_its_connector() {
     let mut state = ConfigState::default();
     follow(&mut state, &[look(&[("old", wants("a", 1))])]);
     let renamed = look(&[("new", wants("a", 1))]);
@@ -150,7 +150,7 @@ fn a_file_under_another_name_takes_its_connector_along() {
 }
 
 #[test]
-fn a_start_that_died_in_between_goes_on() {
+fn mark_without_a_connector_is_recovered_after_a_crash() {
     // The mark was written, but the connector was not.
     let mut state = ConfigState::default();
     let mark = Mark { file: "a".to_owned(), made: true };
@@ -179,7 +179,7 @@ proptest! {
     /// After any history, once the folder is stable, the connectors match its files and connectors
     /// created elsewhere still exist.
     #[test]
-    fn connectors_end_as_the_files_say(looks in prop::collection::vec(any_look(), 0..12)) {
+    fn connectors_converge_to_the_files(looks in prop::collection::vec(any_look(), 0..12)) {
         let mut state = made_by_hand("c0");
         let resting = look(&[("f1", wants("c1", 9)), ("f2", wants("other", 9))]);
         let rest = [resting.clone(), resting.clone(), resting.clone()];

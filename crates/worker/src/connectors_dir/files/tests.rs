@@ -37,7 +37,7 @@ fn found(look: &Look, file: &str) -> Found {
 }
 
 #[test]
-fn other_files_are_no_connectors() {
+fn hidden_files_and_other_extensions_are_ignored() {
     let names = [".hidden.json", "a.json~", ".a.json.swp", "a.txt", "README", ".json", "a.JSON"];
     let dir = folder(&names.map(|name| (name, FULL)));
     assert_eq!(look(&dir), Look::default());
@@ -49,7 +49,7 @@ fn other_files_are_no_connectors() {
 }
 
 #[test]
-fn what_stands_there_and_is_no_file_is_wrong_and_neither_gone_nor_in_the_way_of_others() {
+fn non_file_entries_are_errors_that_do_not_affect_other_files() {
     let dir = folder(&[("good.json", FULL)]);
     fs::create_dir(dir.path().join("folder.json")).unwrap();
     symlink("nowhere", dir.path().join("dangling.json")).unwrap();
@@ -63,7 +63,7 @@ fn what_stands_there_and_is_no_file_is_wrong_and_neither_gone_nor_in_the_way_of_
 }
 
 #[test]
-fn a_file_that_is_being_written_is_taken_when_it_rests() {
+fn file_being_written_is_read_once_it_stops_changing() {
     let dir = folder(&[]);
     let path = dir.path().join("a.properties");
     // A half-written properties file parses as a complete one.
@@ -88,7 +88,7 @@ fn a_file_that_is_being_written_is_taken_when_it_rests() {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_disturbs_no_other() {
+fn invalid_file_does_not_affect_other_files() {
     let dir = folder(&[("a.json", FULL), ("b.json", "{"), ("c.properties", "a=1")]);
     fs::write(dir.path().join("d.json"), [0xff]).unwrap();
     age(&dir.path().join("d.json"), 60);
@@ -101,7 +101,7 @@ fn a_file_that_cannot_be_used_disturbs_no_other() {
 }
 
 #[test]
-fn two_files_of_one_connector_are_both_wrong() {
+fn two_files_defining_one_connector_are_both_errors() {
     let dir = folder(&[("a.json", FULL), ("b.json", FULL), ("c.json", FULL)]);
     let look = look(&dir);
     let Wanted { connectors: wanted, wrong } = look.wanted();

@@ -42,7 +42,7 @@ fn resolve(providers: &SecretProviders, value: &str) -> Result<String, String> {
 }
 
 #[test]
-fn each_provider_says_what_it_knows() {
+fn each_provider_resolves_its_references() {
     let (dir, providers) = providers();
     let at = |name: &str| dir.path().join(name).display().to_string();
     fs::write(at("db.properties"), format!("user=ann\npassword: {SECRET}\nlong=a\\\n b\n"))
@@ -70,7 +70,7 @@ fn each_provider_says_what_it_knows() {
 }
 
 #[test]
-fn what_is_not_allowed_or_not_there_is_refused_and_not_told() {
+fn forbidden_or_missing_secret_is_rejected_without_leaking() {
     let (dir, providers) = providers();
     let outside = tempfile::tempdir().unwrap();
     fs::write(outside.path().join("key"), SECRET).unwrap();
@@ -110,7 +110,7 @@ fn what_is_not_allowed_or_not_there_is_refused_and_not_told() {
 }
 
 #[test]
-fn all_that_lead_nowhere_are_named_at_once() {
+fn all_unresolvable_references_are_reported_together() {
     let (_dir, providers) = providers();
     let given = [("a", "${env:A}"), ("b", "${env:PGPASSWORD}"), ("c", "${env:C}")];
     let given = given.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -120,7 +120,7 @@ fn all_that_lead_nowhere_are_named_at_once() {
 }
 
 #[test]
-fn what_becomes_a_part_of_keys_is_no_reference() {
+fn keys_that_define_names_cannot_be_references() {
     let (_dir, providers) = providers();
     for key in NAMES {
         let given = Properties::from([(key.to_owned(), "a,${env:PGPASSWORD}".to_owned())]);
@@ -135,7 +135,7 @@ fn what_becomes_a_part_of_keys_is_no_reference() {
 }
 
 #[test]
-fn what_was_found_is_taken_out_of_texts() {
+fn resolved_secrets_are_redacted() {
     let (_dir, providers) = providers();
     let given = Properties::from([("port".to_owned(), "1${env:PGPASSWORD}".to_owned())]);
     let Resolved { properties, redactor } = providers.resolve(&given).unwrap();
@@ -144,7 +144,7 @@ fn what_was_found_is_taken_out_of_texts() {
 }
 
 #[test]
-fn no_value_is_printed_for_debugging() {
+fn debug_output_contains_no_secret() {
     let (_dir, providers) = providers();
     assert!(!format!("{providers:?}").contains(SECRET));
 }

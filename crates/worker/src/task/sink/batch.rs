@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_waits_nothing_is_due() {
+    fn empty_batch_is_never_due() {
         let waiting = || {
             let mut batch = SinkBatch::of([record(0)].into());
             batch.wait(Duration::ZERO);

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_named_by_its_table_and_a_line_by_its_place() {
+    fn error_names_the_table_or_else_the_source_offset() {
         let mut position = SourceOffset::default();
         position.set("position", 20);
         let limit = RecordLimit { connector: 3, topic: None };

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_start_mints_and_stores() {
+    fn first_start_creates_and_stores_a_generation() {
         let known =
             Known { offset: None, mark: None, before_open_transaction: None, may_hold_more: true };
         let start_at = decide(known, "f", NEW);
@@ -86,28 +86,28 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_goes_on_under_its_generation() {
+    fn restart_keeps_its_generation() {
         let start_at = decide(Known { may_hold_more: true, ..known("f") }, "f", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), OLD));
         assert!(!start_at.must_store);
     }
 
     #[test]
-    fn an_offset_without_the_header_mints() {
+    fn offset_without_a_generation_starts_a_new_one() {
         let start_at = decide(Known { mark: None, ..known("f") }, "f", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
         assert!(start_at.must_store);
     }
 
     #[test]
-    fn another_fingerprint_keeps_the_generation_at_a_clean_transaction_end() {
+    fn new_fingerprint_keeps_the_generation_at_a_clean_transaction_end() {
         let start_at = decide(known("old"), "new", NEW);
         assert_eq!((start_at.mark.generation, start_at.mark.fingerprint.as_str()), (OLD, "new"));
         assert!(start_at.must_store);
     }
 
     #[test]
-    fn another_fingerprint_delivers_a_partly_acknowledged_transaction_again_whole() {
+    fn new_fingerprint_redelivers_a_partial_transaction_in_full() {
         let known = Known {
             offset: Some(offset(9, 3)),
             before_open_transaction: Some(offset(8, 0)),
@@ -119,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn another_fingerprint_mints_when_the_log_may_hold_part_of_the_next_transaction() {
+    fn new_fingerprint_starts_a_generation_if_the_log_may_hold_more() {
         let start_at = decide(Known { may_hold_more: true, ..known("old") }, "new", NEW);
         assert_eq!((start_at.offset, start_at.mark.generation), (Some(offset(9, 0)), NEW));
     }
 
     #[test]
-    fn the_same_fingerprint_inside_a_transaction_goes_on_where_it_stood() {
+    fn same_fingerprint_resumes_inside_a_transaction() {
         let known = Known {
             offset: Some(offset(9, 3)),
             before_open_transaction: Some(offset(8, 0)),

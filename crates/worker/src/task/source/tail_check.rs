@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn the_record_itself_passes_and_tells_whether_it_is_the_last() {
+    fn matching_record_passes_and_shows_whether_it_is_the_last() {
         assert_eq!(judge(&entry(), &record("g:p:1:0", 8)), Verdict::Last);
         assert_eq!(judge(&entry(), &record("g:p:1:0", 9)), Verdict::Passes);
     }
 
     #[test]
-    fn a_log_that_ends_at_or_below_the_tail_stops_with_the_numbers() {
+    fn log_ending_at_or_before_the_entry_fails_with_both_offsets() {
         for end in [0, 3, 7] {
             let Verdict::Behind(what) = judge(&entry(), &Found::NoRecord { start: 0, end }) else {
                 panic!("end {end} passed");
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn another_identity_there_stops_and_names_both() {
+    fn different_identity_fails_and_names_both() {
         let Verdict::Behind(what) = judge(&entry(), &record("h:p:1:0", 8)) else {
             panic!("another identity passed");
         };
@@ -175,12 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_gone_stops() {
+    fn missing_topic_fails() {
         assert!(matches!(judge(&entry(), &Found::NoPartition), Verdict::Behind(_)));
     }
 
     #[test]
-    fn what_retention_or_compaction_took_passes() {
+    fn record_removed_by_retention_or_compaction_passes() {
         assert_eq!(judge(&entry(), &Found::NoRecord { start: 9, end: 12 }), Verdict::Passes);
         assert_eq!(judge(&entry(), &Found::NoRecord { start: 0, end: 12 }), Verdict::Passes);
     }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_would_time_out_ends_inside_one_of_the_source() {
+    fn transaction_near_its_timeout_ends_inside_a_source_transaction() {
         for boundary in [Boundary::Poll, Boundary::Interval(300 * SECOND)] {
             let (boundaries, now) = open(boundary);
             assert!(boundaries.ends_at_poll(now + 30 * SECOND, true), "{boundary:?}");
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_ends_it_at_the_first_poll_behind_it() {
+    fn interval_boundary_commits_at_the_first_poll_after_it() {
         let (mut interval, now) = open(Boundary::Interval(10 * SECOND));
         interval.sends(now + 9 * SECOND);
         assert!(!interval.ends_at_poll(now + 9 * SECOND, false));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connector_ends_it_where_its_own_transactions_end_and_nowhere_else() {
+    fn connector_boundary_commits_only_at_source_transaction_ends() {
         let (connector, now) = open(Boundary::Connector);
         assert!(connector.ends_at_record(true) && !connector.ends_at_record(false));
         assert!(!connector.ends_at_poll(now + 59 * SECOND, false));

@@ -20,7 +20,7 @@ fn why(health: &Value) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_is_well_names_the_tasks_that_are_not() {
+async fn healthy_worker_lists_its_failed_tasks() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let health = life.api.get("/health").await.expect(200);
@@ -41,7 +41,7 @@ async fn a_worker_that_is_well_names_the_tasks_that_are_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_does_not_end_is_told_and_over_once_it_does() {
+async fn hanging_change_makes_the_worker_unhealthy_until_it_ends() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let mut hurried = bench.config();
     hurried.health_timeout = Duration::from_millis(200);
@@ -61,7 +61,7 @@ async fn a_change_that_does_not_end_is_told_and_over_once_it_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_does_not_answer_is_told_within_the_time_for_it_and_over_once_it_does() {
+async fn unresponsive_log_makes_the_worker_unhealthy_until_it_responds() {
     // Run the broker on a single thread that the test can block, so that connections stay open but
     // get no response.
     let threads =
@@ -101,7 +101,7 @@ async fn a_log_that_does_not_answer_is_told_within_the_time_for_it_and_over_once
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_is_gone_is_told_within_the_time_for_it() {
+async fn missing_log_is_reported_within_the_health_timeout() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let mut hurried = bench.config();
     hurried.health_timeout = Duration::from_millis(300);

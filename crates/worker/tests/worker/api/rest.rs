@@ -26,7 +26,7 @@ fn connects(mut status: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_says_who_it_is_and_that_it_is_well() {
+async fn server_reports_its_version_health_and_plugins() {
     let (bench, life) = bench().await;
     let root = life.api.get("/").await.expect(200);
     assert_eq!(root["version"], "4.3.1", "of Kafka Connect's API");
@@ -69,7 +69,7 @@ async fn a_connector_is_created_shown_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_status_has_connects_shape() {
+async fn status_has_kafka_connects_format() {
     let (_bench, life) = bench().await;
     running(&life.api).await;
     let status = life.api.get("/connectors/a/status").await.expect(200);
@@ -126,7 +126,7 @@ async fn a_configuration_is_put_and_patched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_initial_state_is_taken_in_any_case() {
+async fn initial_state_is_case_insensitive() {
     let (bench, life) = bench().await;
     let body = |name: &str, state: &str| json!({ "name": name, "config": config(name), "initial_state": state });
     let post = |body| life.api.call(Method::POST, "/connectors", Some(body));
@@ -142,7 +142,7 @@ async fn an_initial_state_is_taken_in_any_case() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_exist_is_named() {
+async fn not_found_errors_name_the_missing_resource() {
     let (_bench, life) = bench().await;
     for (method, path, message) in [
         (Method::GET, "/connectors/x", "Connector x not found"),
@@ -174,7 +174,7 @@ async fn what_does_not_exist_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_in_the_form_of_another_path_is_told_its_own() {
+async fn body_in_the_wrong_form_is_rejected_with_the_expected_form() {
     let (_bench, life) = bench().await;
     let flat = json!({ "name": "a", "connector.class": CLASS });
     let whole = json!({ "name": "a", "config": { "connector.class": CLASS } });
@@ -191,7 +191,7 @@ async fn a_configuration_in_the_form_of_another_path_is_told_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_taken_name_and_an_invalid_configuration_are_refused() {
+async fn duplicate_name_and_invalid_configuration_are_rejected() {
     let (_bench, life) = bench().await;
     running(&life.api).await;
     let taken = life.api.create("a", config("other")).await;
@@ -223,7 +223,7 @@ async fn a_taken_name_and_an_invalid_configuration_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarts_answer_as_kip_745_says() {
+async fn restart_responses_follow_kip_745() {
     let (bench, life) = bench().await;
     running(&life.api).await;
     let post = |query: &str| {
@@ -259,7 +259,7 @@ async fn raw(api: &Api, media: &str, body: String) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_requests_are_answered_in_connects_shape() {
+async fn bad_requests_get_kafka_connects_error_format() {
     let (_bench, life) = bench().await;
     let api = &life.api;
     raw(api, "text/plain", "{}".to_owned()).await.refusal(415);

@@ -93,7 +93,7 @@ async fn a_null_offset_resets_its_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_source_is_asked_first_and_its_refusal_changes_nothing() {
+async fn offset_change_rejected_by_the_source_changes_nothing() {
     let (bench, life) = stopped().await;
     let before = life.api.get(PATH).await.expect(200);
     bench.server.state().refusal = Some(OffsetVerdict::Refused {
@@ -133,7 +133,7 @@ async fn a_source_may_complete_an_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_does_not_fit_is_refused() {
+async fn invalid_offset_request_is_rejected() {
     let (_bench, life) = stopped().await;
     let before = life.api.get(PATH).await.expect(200);
     for body in [

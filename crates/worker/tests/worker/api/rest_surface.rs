@@ -17,7 +17,7 @@ async fn bench() -> (Bench, Life) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_document_has_the_methods_that_the_paths_take() {
+async fn openapi_document_matches_the_allowed_methods() {
     let (_bench, life) = bench().await;
     let document = life.api.get("/openapi.json").await.expect(200);
     for (path, operations) in document["paths"].as_object().unwrap() {
@@ -38,7 +38,7 @@ async fn the_document_has_the_methods_that_the_paths_take() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slash_at_the_end_says_nothing_and_only_json_is_answered() {
+async fn trailing_slash_is_ignored_and_only_json_is_served() {
     let (_bench, life) = bench().await;
     life.api.create("a", config("shop")).await.expect(201);
     assert_eq!(life.api.get("/connectors/?expand=x").await.expect(200), json!({ "a": {} }));
@@ -52,7 +52,7 @@ async fn a_slash_at_the_end_says_nothing_and_only_json_is_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plugin_says_what_it_takes() {
+async fn plugin_lists_its_configuration_keys() {
     let (_bench, life) = bench().await;
     let path = format!("/connector-plugins/{CLASS}/config");
     let keys = life.api.get(&path).await.expect(200);
@@ -100,7 +100,7 @@ async fn a_configuration_is_validated_key_by_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_would_not_be_made_is_not_called_valid() {
+async fn validation_rejects_what_creation_rejects() {
     let (_bench, life) = bench().await;
     let mut first = config("shop");
     first["database.password"] = json!("s3cret");
@@ -156,7 +156,7 @@ impl Loggers for Remembering {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn levels_of_log_lines_are_set_here_and_in_the_cluster() {
+async fn log_levels_are_set_for_the_worker_and_the_cluster() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let logger = Logger { level: LogLevel::Info, last_modified: None };
     let loggers = Remembering(Mutex::new([(ROOT.to_owned(), logger)].into()));
@@ -183,7 +183,7 @@ async fn levels_of_log_lines_are_set_here_and_in_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_topics_of_a_connector_are_known_until_it_is_deleted_or_they_are_forgotten() {
+async fn active_topics_survive_a_restart_until_they_are_reset() {
     let (bench, life) = bench().await;
     let topics = async |life: &Life| {
         let topics = life.api.get("/connectors/a/topics").await.expect(200)["a"]["topics"].clone();
@@ -222,7 +222,7 @@ async fn until_topics(life: &Life, wanted: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_told_again_after_a_reset_and_gone_after_a_delete() {
+async fn active_topics_return_after_a_reset_and_vanish_after_a_delete() {
     let (bench, life) = bench().await;
     life.api.create("a", config("shop")).await.expect(201);
     life.api.until("a", |status| status["tasks"][0]["highwater"]["last_record"].is_string()).await;
@@ -235,7 +235,7 @@ async fn topics_are_told_again_after_a_reset_and_gone_after_a_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_that_are_not_tracked_are_refused() {
+async fn topic_requests_are_rejected_when_tracking_is_disabled() {
     let bench = Bench::start(Server::new(5, 7)).await;
     for (tracking, list, reset) in
         [(TopicTracking::Off, 403, 403), (TopicTracking::WithoutReset, 200, 403)]

@@ -71,7 +71,7 @@ async fn stored(bench: &Bench) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reference_is_shown_and_stored_and_what_it_leads_to_is_used_alone() {
+async fn reference_is_stored_and_shown_but_the_secret_is_not() {
     let vault = Vault::new(SECRET);
     let (bench, life) = running(&vault).await;
     assert_eq!(bench.server.last_start().password, SECRET);
@@ -94,7 +94,7 @@ async fn a_reference_is_shown_and_stored_and_what_it_leads_to_is_used_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_start_of_a_task_takes_the_secret_as_it_is_then() {
+async fn each_task_start_resolves_the_current_secret() {
     let vault = Vault::new(SECRET);
     let (bench, life) = running(&vault).await;
     vault.put("another");
@@ -120,7 +120,7 @@ async fn each_start_of_a_task_takes_the_secret_as_it_is_then() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_connector_says_of_its_secret_is_not_told_on() {
+async fn secret_in_a_connectors_error_is_redacted() {
     let vault = Vault::new("is odd");
     let (bench, life) = running(&vault).await;
     bench.server.state().failures.push(lasting());
@@ -144,7 +144,7 @@ async fn what_a_connector_says_of_its_secret_is_not_told_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reference_that_leads_nowhere_or_to_what_does_not_fit_is_refused() {
+async fn unresolvable_or_invalid_reference_is_rejected() {
     let vault = Vault::new(SECRET);
     let (bench, life) = running(&vault).await;
     let outside = Vault::new(SECRET);
@@ -169,7 +169,7 @@ async fn a_reference_that_leads_nowhere_or_to_what_does_not_fit_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_task_reads_and_writes_does_not_move_behind_a_reference() {
+async fn changed_reference_cannot_redirect_a_task_to_another_topic() {
     let vault = Vault::new(SECRET);
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = life(&bench, vault.dir.path()).await;
@@ -187,7 +187,7 @@ async fn what_a_task_reads_and_writes_does_not_move_behind_a_reference() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_a_reference_leads_to_and_that_cannot_be_one_is_not_shown() {
+async fn invalid_topic_name_from_a_reference_is_not_shown() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let vault = Vault::new(&format!("{SECRET} !"));
     let life = life(&bench, vault.dir.path()).await;

@@ -17,7 +17,7 @@ fn with_password(trail: &str, password: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_is_run_once_the_log_has_it() {
+async fn configuration_runs_only_after_it_is_in_the_log() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (gate, writers) = Gate::after(usize::MAX);
     let mut gated = bench.config();
@@ -69,7 +69,7 @@ fn asked(life: &Life, method: Method, path: &'static str, body: Value) -> JoinHa
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_whose_check_hangs_keeps_nobody_from_changing_others() {
+async fn hanging_validation_does_not_block_other_changes() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     bench.server.checks.close();
@@ -88,7 +88,7 @@ async fn a_configuration_whose_check_hangs_keeps_nobody_from_changing_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configuration_that_was_changed_while_a_patch_of_it_was_checked_keeps_both_changes() {
+async fn patch_validated_during_another_update_keeps_both_changes() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
@@ -107,7 +107,7 @@ async fn a_configuration_that_was_changed_while_a_patch_of_it_was_checked_keeps_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_planned_keeps_nobody_from_reading_on() {
+async fn hanging_plan_does_not_block_reading_the_config_topic() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     bench.server.checks.close();
@@ -128,7 +128,7 @@ async fn what_is_planned_keeps_nobody_from_reading_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_connectors_are_checked_at_once_when_a_worker_starts() {
+async fn connectors_are_validated_concurrently_at_startup() {
     let bench = Bench::start(Server::new(5, 7)).await;
     bench.life().await.worker.shutdown().await;
     for (name, trail) in [("a", "shop"), ("b", "crm")] {
@@ -146,7 +146,7 @@ async fn all_connectors_are_checked_at_once_when_a_worker_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_stops_a_connector_that_another_resumes_meanwhile_does_not_wait_for_its_end() {
+async fn stop_request_returns_when_the_connector_is_resumed_meanwhile() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);

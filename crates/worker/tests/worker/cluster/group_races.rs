@@ -141,17 +141,17 @@ async fn word_before_a_join(word: ErrorCode, claimed: Value) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rebalance_of_before_a_join_is_not_joined_again() {
+async fn rebalance_signal_before_a_join_causes_no_second_join() {
     word_before_a_join(ErrorCode::REBALANCE_IN_PROGRESS, a(0..1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_of_before_a_join_is_not_joined_again() {
+async fn membership_loss_before_a_join_causes_no_second_join() {
     word_before_a_join(ErrorCode::UNKNOWN_MEMBER_ID, nothing()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_ends_something_for_longer_than_the_group_waits_writes_nothing_more() {
+async fn worker_that_exceeds_the_rebalance_timeout_stops_writing() {
     let scene = Scene::start().await;
     let life = scene.follower("x,y").await;
     let server = &scene.bench.server;
@@ -181,7 +181,7 @@ async fn who_ends_something_for_longer_than_the_group_waits_writes_nothing_more(
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_refused_after_its_start_was_over_comes_back() {
+async fn worker_rejected_after_the_start_timeout_rejoins() {
     let scene = Scene::start().await;
     let hurried = WorkerConfig { start_timeout: SESSION, ..scene.config() };
     let (life, join) = tokio::join!(Life::start(hurried, &scene.bench.server), async {
@@ -200,7 +200,7 @@ async fn who_is_refused_after_its_start_was_over_comes_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_waited_is_not_made_by_who_leads_no_more() {
+async fn queued_change_is_rejected_after_leadership_is_lost() {
     let scene = Scene::start().await;
     let (gate, writers) = Gate::after(usize::MAX);
     let life = scene.leader(WorkerConfig { writers, ..scene.config() }).await;
@@ -235,7 +235,7 @@ async fn a_change_that_waited_is_not_made_by_who_leads_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_connector_is_held_until_its_tasks_have_ended() {
+async fn deleted_connector_stays_claimed_until_its_tasks_stop() {
     let scene = Scene::start().await;
     let life = scene.leader(scene.config()).await;
     life.api.create("a", config("shop")).await.expect(201);
@@ -260,7 +260,7 @@ async fn a_deleted_connector_is_held_until_its_tasks_have_ended() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_planned_of_an_older_configuration_is_not_run() {
+async fn plan_of_an_older_configuration_is_not_run() {
     let scene = Scene::start().await;
     let life = scene.leader(scene.config()).await;
     let server = &scene.bench.server;
@@ -287,7 +287,7 @@ async fn what_was_planned_of_an_older_configuration_is_not_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fence_of_its_own_does_not_wait_for_that_of_another_worker() {
+async fn local_fencing_does_not_wait_for_another_workers_fencing() {
     let scene = Scene::start().await;
     let exactly_once = ExactlyOnceSupport::Enabled;
     let life = scene.leader(WorkerConfig { exactly_once, ..scene.config() }).await;
@@ -307,7 +307,7 @@ async fn a_fence_of_its_own_does_not_wait_for_that_of_another_worker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_on_its_way_to_another_worker_is_started_anew_by_nobody() {
+async fn task_being_moved_cannot_be_restarted() {
     let scene = Scene::start().await;
     let life = scene.leader(scene.config()).await;
     life.api.create("a", parted("x,y")).await.expect(201);
@@ -328,7 +328,7 @@ async fn a_task_on_its_way_to_another_worker_is_started_anew_by_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_waits_for_its_turn_hears_of_the_next_rebalance() {
+async fn leader_with_a_blocked_change_still_joins_rebalances() {
     let scene = Scene::start().await;
     let (gate, writers) = Gate::after(usize::MAX);
     let life = scene.leader(WorkerConfig { writers, ..scene.config() }).await;
@@ -351,7 +351,7 @@ async fn a_leader_that_waits_for_its_turn_hears_of_the_next_rebalance() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_new_is_not_started_before_it_is_known_how_it_is_configured() {
+async fn assigned_work_starts_only_after_its_configuration_is_read() {
     let scene = Scene::start().await;
     let life = scene.follower("x").await;
     scene.group.rebalance().await.give(&nothing());

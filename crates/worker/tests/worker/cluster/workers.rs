@@ -143,7 +143,7 @@ async fn unreached(life: &Life) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_is_not_where_it_says_is_found_before_it_is_needed() {
+async fn doctor_reports_a_worker_with_a_wrong_advertised_url() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, at) = (sharer(&bench).await, listener().await);
     let mut astray = sharing(&bench, &at);
@@ -163,7 +163,7 @@ async fn a_worker_that_is_not_where_it_says_is_found_before_it_is_needed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_dead_worker_had_moves_to_the_others() {
+async fn dead_workers_tasks_move_to_the_others() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let one = sharer(&bench).await;
     one.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
@@ -178,7 +178,7 @@ async fn what_a_dead_worker_had_moves_to_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_worker_tells_of_what_the_others_run() {
+async fn each_worker_reports_the_tasks_of_the_others() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, two) = (sharer(&bench).await, sharer(&bench).await);
     one.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
@@ -231,7 +231,7 @@ async fn each_worker_tells_of_what_the_others_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connector_that_is_made_anew_has_nothing_of_the_deleted_one_but_its_offsets() {
+async fn recreated_connector_inherits_only_the_offsets() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, two) = (sharer(&bench).await, sharer(&bench).await);
     let offsets = async |life: &Life| {
@@ -308,7 +308,7 @@ async fn exactly_once_tasks_on_two_workers_do_not_fence_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_prepares_fences_for_one_that_is_enabled() {
+async fn preparing_worker_fences_for_an_enabled_worker() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = async |support| {
         let at = listener().await;
@@ -329,7 +329,7 @@ async fn a_worker_that_prepares_fences_for_one_that_is_enabled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_others_does_not_let_a_worker_in_and_nothing_is_written() {
+async fn worker_cannot_join_a_group_of_another_protocol_type() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let topics = Subscription::Topics(["t".to_owned()].into());
     let mut other = Consumer::start(&bench.reader, ConsumerSettings::new("highwater", topics));

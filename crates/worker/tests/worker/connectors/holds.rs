@@ -33,7 +33,7 @@ async fn running() -> (Bench, Life) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connector_that_does_not_run_shows_what_its_source_keeps() {
+async fn idle_connector_shows_what_its_source_retains() {
     let (bench, life) = running().await;
     bench.server.state().hold = Some(Ok(hold()));
     for (verb, code) in [("stop", 204), ("resume", 202), ("pause", 202)] {
@@ -59,7 +59,7 @@ async fn a_connector_that_does_not_run_shows_what_its_source_keeps() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn not_knowing_what_is_kept_is_said() {
+async fn failed_retention_query_is_shown_in_the_status() {
     let (bench, life) = running().await;
     bench.server.state().hold = Some(Err(passing()));
     life.api.put("/connectors/a/stop").await.expect(204);
@@ -69,7 +69,7 @@ async fn not_knowing_what_is_kept_is_said() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_delete_lets_go_only_when_it_is_asked_to() {
+async fn delete_releases_source_resources_only_on_request() {
     let (bench, life) = running().await;
     bench.server.state().hold = Some(Ok(hold()));
     life.api.call(Method::DELETE, "/connectors/a", None).await.expect(204);
@@ -89,7 +89,7 @@ async fn a_delete_lets_go_only_when_it_is_asked_to() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_that_does_not_let_go_keeps_the_connector() {
+async fn failed_release_keeps_the_connector() {
     let (bench, life) = running().await;
     bench.server.state().hold = Some(Err(lasting()));
     let path = "/connectors/a?release=true";
@@ -101,7 +101,7 @@ async fn a_source_that_does_not_let_go_keeps_the_connector() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_connector_claims_no_second_gets() {
+async fn claimed_resource_cannot_be_used_by_a_second_connector() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let claiming = |prefix: &str, slot: &str| {

@@ -58,7 +58,7 @@ async fn stored_config(bench: &Bench, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_passing_error_restarts_with_backoff_and_a_lasting_one_stops_by_name() {
+async fn transient_error_restarts_and_permanent_error_fails_the_task() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     bench.server.state().unreachable = Some(passing());
@@ -83,7 +83,7 @@ async fn a_passing_error_restarts_with_backoff_and_a_lasting_one_stops_by_name()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_error_that_returns_after_some_records_still_counts_and_shows_in_the_status() {
+async fn error_recurring_after_some_records_counts_as_consecutive() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let mut config = config("shop");
@@ -108,7 +108,7 @@ async fn an_error_that_returns_after_some_records_still_counts_and_shows_in_the_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_task_that_is_paused_still_says_why_and_is_tried_again_when_it_is_resumed() {
+async fn paused_failed_task_keeps_its_error_and_retries_on_resume() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
@@ -142,7 +142,7 @@ async fn a_failed_task_that_is_paused_still_says_why_and_is_tried_again_when_it_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retries_end_after_their_time() {
+async fn retries_end_after_the_retry_timeout() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     bench.server.state().unreachable = Some(passing());
@@ -157,7 +157,7 @@ async fn retries_end_after_their_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_that_are_gone_at_a_start_are_told() {
+async fn lost_offsets_topic_is_reported_at_startup() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let lost = async |life: &Life| {
         life.worker.examine().await.iter().any(|finding| finding.code == "OFFSETS_LOST")
@@ -194,7 +194,7 @@ async fn a_paused_connector_reads_nothing_until_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_owner_of_a_trail_is_refused_by_name() {
+async fn second_owner_of_a_trail_is_rejected() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("first", config("shop")).await.expect(201);
@@ -207,7 +207,7 @@ async fn a_second_owner_of_a_trail_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_made_as_the_rules_ask_and_lesser_ones_are_refused() {
+async fn topics_are_created_durable_and_non_durable_ones_are_rejected() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let mut lasting = config("shop");
@@ -239,7 +239,7 @@ async fn topics_are_made_as_the_rules_ask_and_lesser_ones_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_above_the_limit_stops_by_name_and_what_came_before_stays() {
+async fn oversized_row_fails_the_task_and_earlier_rows_remain() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let mut narrow = config("shop");
@@ -265,7 +265,7 @@ async fn a_row_above_the_limit_stops_by_name_and_what_came_before_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_status_says_what_it_does_since_when_and_where_it_stands() {
+async fn status_shows_activity_times_position_and_generation() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api
@@ -288,7 +288,7 @@ async fn a_status_says_what_it_does_since_when_and_where_it_stands() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_fails_while_it_drains_is_stopped_all_the_same() {
+async fn task_that_fails_while_draining_still_stops() {
     let bench = Bench::start(Server::new(5, 7)).await;
     // Transaction 0 has four events: the source stays inside it, so that a stop has to wait.
     bench.server.state().dam = Some(2);
@@ -309,7 +309,7 @@ async fn a_task_that_fails_while_it_drains_is_stopped_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trail_that_no_topic_can_be_called_is_refused_by_its_key() {
+async fn invalid_trail_name_is_rejected_under_its_key() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     let refused = life.api.create("a", config("not a topic")).await;

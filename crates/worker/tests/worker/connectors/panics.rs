@@ -9,7 +9,7 @@ use crate::support::bench::{Bench, PATIENCE, config};
 use crate::support::source::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_panics_is_reported_and_started_again_while_others_go_on() {
+async fn panicking_task_is_reported_and_restarted_while_others_run() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     bench.server.state().panics = 2;
@@ -42,7 +42,7 @@ async fn a_task_that_panics_is_reported_and_started_again_while_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_check_that_panics_or_hangs_refuses_the_configuration() {
+async fn panicking_or_hanging_validation_rejects_the_configuration() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let mut hurried = bench.config();
     hurried.source_timeout = Duration::from_secs(3);
@@ -62,7 +62,7 @@ async fn a_check_that_panics_or_hangs_refuses_the_configuration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn checks_that_never_end_take_no_more_threads_than_there_are_for_them() {
+async fn hanging_validations_are_limited_to_the_validation_pool() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let mut hurried = bench.config();
     hurried.source_timeout = Duration::from_secs(2);

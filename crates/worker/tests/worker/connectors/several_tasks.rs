@@ -107,7 +107,7 @@ async fn rows(bench: &Bench, topic: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_fails_stops_no_other_and_is_restarted_alone() {
+async fn failed_task_does_not_stop_others_and_is_restarted_alone() {
     let (bench, life) = running("x,y").await;
     bench.server.state().failures.push(lasting());
     let failed = |status: &Value| {
@@ -137,7 +137,7 @@ async fn a_task_that_fails_stops_no_other_and_is_restarted_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tasks_come_and_go_with_the_configuration() {
+async fn tasks_are_added_and_removed_with_the_configuration() {
     let (bench, life) = running("x,y,z").await;
     let put = |parts_of: &str| {
         let (api, config) = (life.api.clone(), parts(parts_of));
@@ -191,7 +191,7 @@ async fn write(bench: &Bench, key: &str, value: Option<Value>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tasks_that_are_missing_in_the_log_are_written_before_any_runs() {
+async fn missing_task_configurations_are_written_before_any_task_runs() {
     let (bench, life) = running("x,y").await;
     life.worker.shutdown().await;
     // Simulate a worker that crashed between two task configurations.

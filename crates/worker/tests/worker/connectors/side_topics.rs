@@ -7,7 +7,7 @@ use crate::support::bench::{Bench, PATIENCE, config};
 use crate::support::source::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn side_topics_are_made_as_they_keep_and_read_back_at_each_start() {
+async fn side_topics_get_their_retention_and_are_read_back_at_each_start() {
     let bench = Bench::start(Server::new(9, 7)).await;
     let mut config = config("shop");
     config["journal"] = json!("shop.journal");
@@ -47,7 +47,7 @@ async fn side_topics_are_made_as_they_keep_and_read_back_at_each_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_side_topic_of_another_connector_is_refused() {
+async fn side_topic_of_another_connector_is_rejected() {
     let bench = Bench::start(Server::new(3, 7)).await;
     let life = bench.life().await;
     let mut first = config("shop");

@@ -31,7 +31,7 @@ async fn keys(bench: &Bench, partition: i32) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tables_topic_is_made_as_configured_and_its_keys_keep_to_their_partitions() {
+async fn table_topic_is_created_as_configured_and_partitioned_by_key() {
     let bench = Bench::start(Server::new(40, 7)).await;
     let life = bench.life().await;
     let config = tables(&[
@@ -56,7 +56,7 @@ async fn a_tables_topic_is_made_as_configured_and_its_keys_keep_to_their_partiti
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_topics_is_made_in_its_own_way() {
+async fn topic_group_settings_apply_to_matching_topics() {
     let bench = Bench::start(Server::new(3, 7)).await;
     let life = bench.life().await;
     let config = tables(&[
@@ -82,7 +82,7 @@ async fn a_group_of_topics_is_made_in_its_own_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tables_topic_that_could_take_records_back_is_refused() {
+async fn non_durable_table_topic_is_rejected() {
     let bench = Bench::start(Server::new(3, 7)).await;
     let unsafe_topic = NewTopic {
         partitions: 2,
@@ -99,7 +99,7 @@ async fn a_tables_topic_that_could_take_records_back_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_the_worker_makes_no_topics_a_missing_one_is_named_and_an_existing_one_is_written() {
+async fn without_topic_creation_the_table_topic_must_exist() {
     let bench = Bench::start(Server::new(3, 7)).await;
     let mut worker = bench.config();
     worker.creates_topics = false;

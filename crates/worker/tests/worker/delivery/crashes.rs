@@ -43,7 +43,7 @@ pub(crate) fn check(rows: &[Row], server: &Server) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_anywhere_loses_nothing_and_sends_the_uncovered_suffix_again() {
+async fn random_crashes_lose_nothing_and_resend_only_uncovered_records() {
     let bench = Bench::start(Server::new(0, 7)).await;
     let mut random = StdRng::seed_from_u64(0x5EED);
     for life in 0..lives() {
@@ -69,7 +69,7 @@ async fn a_crash_anywhere_loses_nothing_and_sends_the_uncovered_suffix_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kill_between_acknowledgement_and_offset_write_sends_again_what_was_not_covered() {
+async fn crash_between_ack_and_offset_write_resends_uncovered_records() {
     let bench = Bench::start(Server::new(10, 7)).await;
     let (gate, writers) = Gate::after(usize::MAX);
     let mut settings = bench.config();
@@ -102,7 +102,7 @@ async fn a_kill_between_acknowledgement_and_offset_write_sends_again_what_was_no
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_orderly_end_sends_nothing_twice_and_stands_at_a_transactions_end() {
+async fn clean_shutdown_stops_at_a_transaction_end_without_duplicates() {
     let bench = Bench::start(Server::new(0, 3)).await;
     for life in 0..5_u64 {
         bench.server.state().committed += 40;

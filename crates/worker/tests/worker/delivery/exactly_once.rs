@@ -81,7 +81,7 @@ fn check(rows: &[Row], server: &Server) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kill_anywhere_leaves_nothing_out_and_nothing_twice() {
+async fn random_kills_cause_no_loss_and_no_duplicates() {
     let bench = Bench::start(Server::new(0, 7)).await;
     let lives = highwater_testkit::rounds(20).into();
     is_killed(&bench.bootstrap, &bench.server, lives, 0x5EED).await;
@@ -89,7 +89,7 @@ async fn a_kill_anywhere_leaves_nothing_out_and_nothing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_apache_kafka_too_a_kill_anywhere_leaves_nothing_out_and_nothing_twice() {
+async fn on_apache_kafka_random_kills_cause_no_loss_and_no_duplicates() {
     let bootstrap = highwater_testkit::KafkaNode::shared().address.to_string();
     let server = Server::new(0, 7);
     is_killed(&bootstrap, &server, 6, 0x5EED).await;
@@ -97,7 +97,7 @@ async fn on_apache_kafka_too_a_kill_anywhere_leaves_nothing_out_and_nothing_twic
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_workers_with_the_same_ids_the_older_is_fenced_and_stops_by_name() {
+async fn older_of_two_workers_with_the_same_ids_is_fenced_and_fails() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let older = Life::start(enabled(&bench.bootstrap), &bench.server).await;
     older.api.create("shop", boundary("poll")).await.expect(201);
@@ -145,7 +145,7 @@ async fn all_once(bench: &Bench, life: Life) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_that_the_log_gave_up_is_read_again_from_the_stored_position() {
+async fn timed_out_transaction_is_reread_from_the_stored_position() {
     let (bench, life) = hesitant("poll", "-1").await;
     let again = life.api.until_task("shop", "RESTARTING").await;
     let error = &again["tasks"][0]["highwater"]["error"];
@@ -155,7 +155,7 @@ async fn a_transaction_that_the_log_gave_up_is_read_again_from_the_stored_positi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_acknowledged_and_given_up_each_time_is_no_progress() {
+async fn acknowledged_but_aborted_records_do_not_count_as_progress() {
     let (bench, life) = hesitant("poll", "1000").await;
     let failed = life.api.until_task("shop", "FAILED").await;
     assert_eq!(failed["tasks"][0]["highwater"]["error"]["code"], "TRANSACTION_TIMED_OUT");
@@ -164,7 +164,7 @@ async fn what_is_acknowledged_and_given_up_each_time_is_no_progress() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_of_the_source_that_always_takes_too_long_stops_the_task_and_says_so() {
+async fn source_transaction_that_always_times_out_fails_the_task() {
     let (bench, life) = hesitant("connector", "-1").await;
     let failed = life.api.until_task("shop", "FAILED").await;
     let error = &failed["tasks"][0]["highwater"]["error"];
@@ -178,7 +178,7 @@ async fn a_transaction_of_the_source_that_always_takes_too_long_stops_the_task_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_exactly_once_is_refused_where_it_is_required() {
+async fn required_exactly_once_is_rejected_where_it_is_unsupported() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let refused = async |support, wanted: Value| {
         let mut config = enabled(&bench.bootstrap);
@@ -212,7 +212,7 @@ fn record(topic: &str, key: &str, value: &Value) -> OutgoingRecord {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_tasks_of_the_generation_before_are_fenced_before_the_next_one_starts() {
+async fn all_previous_tasks_are_fenced_before_new_ones_start() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
@@ -251,7 +251,7 @@ async fn fenced(reader: &Reader) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_runs_a_stopped_connector_still_is_fenced_before_its_offset_is_changed() {
+async fn zombie_task_is_fenced_before_the_offset_is_changed() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
@@ -278,7 +278,7 @@ async fn zombie(bench: &Bench, id: &str) -> Box<dyn Writer> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connector_that_names_a_topic_for_its_offsets_goes_on_there() {
+async fn connector_resumes_from_its_separate_offsets_topic() {
     let bench = Bench::start(Server::new(0, 7)).await;
     // Use a separate source, which does not verify confirmed offsets against the worker's topic.
     let server = Server::new(5, 7);
@@ -315,7 +315,7 @@ async fn a_connector_that_names_a_topic_for_its_offsets_goes_on_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_offset_behind_somebodys_open_transaction_is_waited_for() {
+async fn start_waits_for_an_offset_after_another_open_transaction() {
     let bench = Bench::start(Server::new(0, 7)).await;
     // Use a separate source, which does not verify confirmed offsets. They are not readable yet.
     let server = Server::new(5, 7);

@@ -96,7 +96,7 @@ impl File for DiskFile {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_fills_while_a_connector_runs_costs_nothing_but_time() {
+async fn full_disk_delays_a_connector_without_loss_or_duplicates() {
     let disk = Disk::default();
     let bench = Bench::start_on(Arc::new(disk.clone()), Server::new(10, 7)).await;
     let life = bench.life().await;

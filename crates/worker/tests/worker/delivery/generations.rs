@@ -32,7 +32,7 @@ async fn resumed(bench: &Bench, life: &Life) -> crate::support::source::Started 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_generation_is_stored_before_the_source_is_even_opened() {
+async fn generation_is_stored_before_the_source_is_opened() {
     let bench = Bench::start(Server::new(3, 7)).await;
     let (gate, writers) = Gate::after(0);
     let mut settings = bench.config();
@@ -59,7 +59,7 @@ async fn a_generation_is_stored_before_the_source_is_even_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_offset_record_bears_the_generation_and_the_tail() {
+async fn every_offset_record_carries_the_generation_and_the_tail() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (life, generation) = stopped(&bench).await;
     let offsets = trail::offset_rows(&bench.reader).await;
@@ -88,7 +88,7 @@ async fn a_resume_and_a_clean_change_of_tables_keep_the_generation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partly_acknowledged_transaction_comes_again_whole_under_another_fingerprint() {
+async fn partial_transaction_is_redelivered_in_full_after_a_new_fingerprint() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (life, generation) = stopped(&bench).await;
     let inside = Place { tx: 3, event: 1 };
@@ -121,7 +121,7 @@ async fn write_offset(bench: &Bench, place: Place, mark: GenerationMark) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_operator_delivers_again_arrives_under_a_new_generation() {
+async fn operator_rewind_redelivers_under_a_new_generation() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (life, generation) = stopped(&bench).await;
     let back = Place { tx: 2, event: 0 };

@@ -50,7 +50,7 @@ async fn append(bench: &Bench, topic: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_trail_stops_the_connector_and_is_not_made_again() {
+async fn deleted_trail_fails_the_connector_and_is_not_recreated() {
     let bench = Bench::start(Server::new(5, 7)).await;
     delivered(&bench).await;
     bench.log.delete_topic("shop").unwrap();
@@ -61,7 +61,7 @@ async fn a_deleted_trail_stops_the_connector_and_is_not_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trail_made_anew_stops_with_the_numbers_and_goes_on_after_a_reset() {
+async fn recreated_trail_fails_the_connector_until_its_offset_is_reset() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let rows = delivered(&bench).await;
     bench.log.delete_topic("shop").unwrap();
@@ -82,7 +82,7 @@ async fn a_trail_made_anew_stops_with_the_numbers_and_goes_on_after_a_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_record_at_the_tail_stops() {
+async fn different_record_at_the_tail_fails_the_connector() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let rows = delivered(&bench).await;
     bench.log.delete_topic("shop").unwrap();
@@ -94,7 +94,7 @@ async fn another_record_at_the_tail_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_retention_took_passes() {
+async fn records_deleted_by_retention_pass_the_tail_check() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let rows = delivered(&bench).await;
     let partition = bench.log.partition("shop", 0).unwrap();

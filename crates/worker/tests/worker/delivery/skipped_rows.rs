@@ -135,7 +135,7 @@ async fn a_truncate_on_a_compacted_topic_stops_or_is_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_the_source_skips_is_in_the_dead_letter_topic_on_return() {
+async fn row_skipped_by_the_source_is_dead_lettered_before_skip_returns() {
     let bench = Bench::start(Server::new(0, 7)).await;
     let configs = [("max.message.bytes".to_owned(), "2000".to_owned())].into();
     bench.admin.create_topic(&NewTopic { configs, ..NewTopic::of_one("dead") }).await.unwrap();

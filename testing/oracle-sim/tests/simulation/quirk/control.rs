@@ -9,7 +9,7 @@ use super::simulated::{alone, shows, with_and_without};
 use crate::miner::all_rows;
 
 #[test]
-fn control_rows_without_an_address() {
+fn control_rows_can_lack_an_address() {
     for operation in [Operation::Start, Operation::Rollback] {
         shows(Quirk::ZeroAddress, |row| row.operation == operation && row.at.address.is_none());
     }
@@ -18,7 +18,7 @@ fn control_rows_without_an_address() {
 }
 
 #[test]
-fn a_commit_without_an_address_has_an_scn_of_its_own() {
+fn commit_without_an_address_has_a_unique_scn() {
     let [rows, _] = with_and_without(Quirk::ZeroCommitAddress);
     let of = |scn| rows.iter().filter(|row| row.at.scn == scn).count();
     let is_it = |row: &&RedoRow| row.operation == Operation::Commit && row.at.address.is_none();
@@ -45,7 +45,7 @@ fn partial_rows(simulation: &Simulation) -> BTreeSet<String> {
 }
 
 #[test]
-fn partial_xids_of_savepoints_are_whole_in_archived_logs() {
+fn partial_savepoint_xids_are_complete_in_archived_logs() {
     let simulation = Simulation::at(alone(Some(Quirk::PartialXid)), 700);
     let before = partial_rows(&simulation);
     simulation.run(2000);
@@ -56,7 +56,7 @@ fn partial_xids_of_savepoints_are_whole_in_archived_logs() {
 }
 
 #[test]
-fn start_rows_with_an_xid_of_zeros() {
+fn start_rows_can_have_a_zero_xid() {
     shows(Quirk::ZeroXid, |row| row.transaction.xid.is_zero() && row.operation == Operation::Start);
 }
 
@@ -71,7 +71,7 @@ fn open_at_once(settings: SimulationSettings) -> bool {
 }
 
 #[test]
-fn two_databases_have_the_same_xid_open() {
+fn two_pdbs_can_have_the_same_xid_open() {
     assert!(open_at_once(alone(Some(Quirk::SamePdbXids))));
     assert!(!open_at_once(alone(None)));
 }
@@ -86,7 +86,7 @@ fn ends(rows: &[RedoRow]) -> (BTreeSet<TransactionKey>, BTreeSet<TransactionKey>
 }
 
 #[test]
-fn orphans_never_end_and_nobody_knows_them() {
+fn orphans_have_no_end_row_and_no_live_session() {
     let lost = |quirk| {
         let simulation = Simulation::at(alone(quirk), 1500);
         let rows = all_rows(&simulation);
@@ -115,7 +115,7 @@ fn sessions_of_open_transactions_are_alive() {
 }
 
 #[test]
-fn an_xid_is_used_again() {
+fn an_xid_can_be_reused() {
     let used = |rows: &[RedoRow]| {
         let mut ends = BTreeMap::<TransactionKey, u32>::new();
         for row in rows.iter().filter(|row| row.operation == Operation::Commit) {
@@ -129,7 +129,7 @@ fn an_xid_is_used_again() {
 }
 
 #[test]
-fn transactions_without_a_start_do_not_say_their_user() {
+fn transactions_without_a_start_row_have_no_user() {
     shows(Quirk::MissingStart, |row| row.user.is_none() && row.operation == Operation::Commit);
     let [rows, _] = with_and_without(Quirk::MissingStart);
     let started: BTreeSet<_> = rows

@@ -32,7 +32,7 @@ fn a_closed_database_fails_for_a_while() {
 }
 
 #[test]
-fn reads_time_out_now_and_then() {
+fn reads_occasionally_time_out() {
     let errors = errors(Some(Quirk::TimedOut), 100);
     assert!(errors.len() > 10 && errors.len() < 50, "{}", errors.len());
     assert!(errors.iter().all(|error| *error == 1013));
@@ -59,13 +59,13 @@ fn lags(quirk: Option<Quirk>) -> bool {
 }
 
 #[test]
-fn the_newest_log_is_not_listed_at_once() {
+fn the_newest_log_is_listed_with_a_delay() {
     assert!(lags(Some(Quirk::LaggingLog)));
     assert!(!lags(None));
 }
 
 #[test]
-fn a_new_incarnation_breaks_sessions_and_begins_its_sequences_again() {
+fn new_incarnation_breaks_sessions_and_restarts_log_sequences() {
     let simulation = Simulation::at(alone(Some(Quirk::NewIncarnation)), 300);
     let mut session = simulation.session();
     let before = session.database().unwrap().identity;

@@ -39,7 +39,7 @@ fn word(row: &RedoRow) -> String {
 }
 
 #[test]
-fn statements_give_the_rows_that_were_seen() {
+fn lob_statements_produce_the_observed_row_patterns() {
     shows(Quirk::LobPieces, |row| row.operation == Operation::LobWrite);
     let settings = SimulationSettings { clients: 2, ..alone(Some(Quirk::LobPieces)) };
     let patterns = patterns(settings);
@@ -63,7 +63,7 @@ fn statements_give_the_rows_that_were_seen() {
 }
 
 #[test]
-fn rows_of_objects_are_never_undone_themselves() {
+fn lob_rows_have_no_undo_rows() {
     let rows = all_rows(&Simulation::at(alone(Some(Quirk::LobPieces)), 2500));
     use Operation::{LobErase, LobLocator, LobTrim, LobWrite};
     let is_lob =
@@ -77,7 +77,7 @@ fn rows_of_objects_are_never_undone_themselves() {
 }
 
 #[test]
-fn long_pieces_go_on_in_further_rows() {
+fn long_lob_writes_continue_in_further_rows() {
     let settings = alone(Some(Quirk::LobPieces)).with(Quirk::SplitStatements);
     let rows = all_rows(&Simulation::at(settings, 1500));
     assert!(rows.iter().any(|row| row.operation == Operation::LobWrite && row.is_continued));

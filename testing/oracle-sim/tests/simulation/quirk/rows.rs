@@ -9,7 +9,7 @@ use super::simulated::{alone, shows, with_and_without};
 use crate::miner::all_rows;
 
 #[test]
-fn split_statements_go_on_in_rows_of_the_same_address() {
+fn split_statements_continue_in_rows_with_the_same_address() {
     shows(Quirk::SplitStatements, |row| row.is_continued);
     let rows = all_rows(&Simulation::at(alone(Some(Quirk::SplitStatements)), 1500));
     let length = |sql: &Option<String>| sql.as_ref().map_or(0, |sql| sql.chars().count());
@@ -40,6 +40,6 @@ fn rows_of_unsupported_types_have_no_statement() {
 }
 
 #[test]
-fn missing_redo_has_a_row() {
+fn missing_redo_produces_a_missing_scn_row() {
     shows(Quirk::MissingScn, |row| row.operation == Operation::MissingScn);
 }

@@ -11,7 +11,7 @@ use super::simulated::{alone, shows};
 use crate::miner;
 
 #[test]
-fn rows_of_an_index_organised_table_have_the_number_of_its_top_index() {
+fn index_organised_rows_use_the_top_index_object_id() {
     shows(Quirk::IndexOrganised, |row| row.table.as_deref() == Some("PRICES"));
     let simulation = Simulation::at(alone(Some(Quirk::IndexOrganised)), 500);
     let objects = simulation.session().table_objects().unwrap();
@@ -29,7 +29,7 @@ fn objects_of(simulation: &Simulation, table: &str) -> BTreeSet<ObjectId> {
 }
 
 #[test]
-fn partitions_get_other_numbers() {
+fn partition_ddl_changes_object_ids() {
     let simulation = Simulation::new(alone(Some(Quirk::Partitions)));
     let mut seen = objects_of(&simulation, "SALES");
     assert_eq!(seen.len(), 5);
@@ -59,7 +59,7 @@ impl<'a, I: Iterator<Item = &'a RedoRow>> Objects for I {
 }
 
 #[test]
-fn definitions_have_rows_and_oracles_own_are_not_given() {
+fn user_ddl_has_rows_and_internal_ddl_is_omitted() {
     shows(Quirk::Ddl, |row| row.operation == Operation::Ddl);
     let simulation = Simulation::at(alone(Some(Quirk::Ddl)), 1500);
     let rows = miner::all_rows(&simulation);
@@ -73,7 +73,7 @@ fn definitions_have_rows_and_oracles_own_are_not_given() {
 }
 
 #[test]
-fn rows_before_a_change_of_columns_come_without_names() {
+fn rows_before_a_column_change_have_no_column_names() {
     shows(Quirk::Ddl, |row| row.operation == Operation::Insert && row.status == 2);
     let simulation = Simulation::at(alone(Some(Quirk::Ddl)), 1500);
     let orders = TableName { pdb: None, owner: "SHOP".into(), table: "ORDERS".into() };
@@ -109,7 +109,7 @@ fn rows_by_redo(simulation: &Simulation) -> Vec<RedoRow> {
 }
 
 #[test]
-fn a_dictionary_in_the_redo_names_what_the_present_one_does_not() {
+fn redo_dictionary_resolves_names_that_the_online_catalog_cannot() {
     let generic = |rows: &[RedoRow]| rows.iter().filter(|row| row.status == 2).count();
     let seeds = (0..5).map(|seed| {
         let settings = highwater_oracle_sim::SimulationSettings { seed, ..alone(Some(Quirk::Ddl)) };
@@ -125,7 +125,7 @@ fn a_dictionary_in_the_redo_names_what_the_present_one_does_not() {
 }
 
 #[test]
-fn without_a_build_there_is_no_dictionary_in_the_redo() {
+fn redo_dictionary_requires_a_build() {
     let simulation = Simulation::at(alone(None), 500);
     let mut session = simulation.session();
     let logs = miner::logs(&mut session);

@@ -327,7 +327,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(300))]
 
     #[test]
-    fn whatever_happens(events in prop::collection::vec(event(), 0..120)) {
+    fn invariants_hold_and_the_group_stabilizes_after_random_events(events in prop::collection::vec(event(), 0..120)) {
         let mut world = World::new();
         for event in events {
             world.happen(event);

@@ -45,7 +45,7 @@ fn stabilise(stage: &mut Stage, leader: &str, followers: &[&str]) {
 }
 
 #[test]
-fn two_share_a_group() {
+fn two_members_form_a_stable_group() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     assert_eq!(stage.heartbeat(2, &leader), ErrorCode::NONE);
@@ -56,7 +56,7 @@ fn two_share_a_group() {
 
 /// Before version 4, a new member is admitted immediately.
 #[test]
-fn an_old_client_gets_no_id_to_come_again_with() {
+fn old_client_joins_without_member_id_required() {
     let mut stage = Stage::new();
     let ticket = stage.join_at(3, consumer("", &["range"]));
     let joined = stage.answer(ticket).expect("alone");
@@ -64,7 +64,7 @@ fn an_old_client_gets_no_id_to_come_again_with() {
 }
 
 #[test]
-fn who_is_silent_goes_and_the_others_share_anew() {
+fn expired_session_removes_the_member_and_starts_a_rebalance() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     stage.pass(i64::from(SESSION_MS) - 1);
@@ -78,7 +78,7 @@ fn who_is_silent_goes_and_the_others_share_anew() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_left_behind() {
+fn member_that_misses_the_rebalance_timeout_is_removed() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     let ticket = stage.join(consumer(&leader, &["range", "other"]));
@@ -94,7 +94,7 @@ fn who_does_not_join_again_in_time_is_left_behind() {
 }
 
 #[test]
-fn who_does_not_ask_for_its_assignment_in_time_is_removed() {
+fn member_that_does_not_sync_in_time_is_removed() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     let one = stage.join(consumer(&leader, &["range"]));
@@ -113,7 +113,7 @@ fn who_does_not_ask_for_its_assignment_in_time_is_removed() {
 }
 
 #[test]
-fn a_leader_that_joins_again_makes_all_join_a_follower_does_not() {
+fn rejoining_leader_starts_a_rebalance_but_a_follower_does_not() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     let ticket = stage.join(consumer(&follower, &["range"]));
@@ -125,7 +125,7 @@ fn a_leader_that_joins_again_makes_all_join_a_follower_does_not() {
 }
 
 #[test]
-fn the_protocol_is_one_that_all_know_and_most_prefer() {
+fn chosen_protocol_is_supported_by_all_and_preferred_by_most() {
     let mut stage = Stage::new();
     let (first, ticket) = join_twice(&mut stage, consumer("", &["a", "b", "c"]));
     assert_eq!(stage.answer(ticket).and_then(|joined| joined.protocol_name), Some("a".to_owned()));
@@ -148,7 +148,7 @@ fn the_protocol_is_one_that_all_know_and_most_prefer() {
 }
 
 #[test]
-fn an_id_that_is_not_used_holds_a_rebalance_up_for_one_session_only() {
+fn unused_member_id_delays_a_rebalance_for_one_session_timeout() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     let ticket = stage.join(consumer("", &["range"]));
@@ -165,7 +165,7 @@ fn an_id_that_is_not_used_holds_a_rebalance_up_for_one_session_only() {
 }
 
 #[test]
-fn the_last_one_that_leaves_empties_the_group() {
+fn group_becomes_empty_when_its_last_member_leaves() {
     let mut stage = Stage::new();
     let (leader, follower) = two(&mut stage);
     let left = stage.leave(&[(&leader, None), ("nobody", None)]);
@@ -202,7 +202,7 @@ fn a_commit_needs_its_generation_or_an_empty_group() {
 
 /// KIP-345 and KIP-814.
 #[test]
-fn a_static_member_comes_back_without_a_rebalance() {
+fn static_member_rejoins_without_a_rebalance() {
     let mut stage = Stage::new();
     let ticket = stage.join(static_consumer("", "one"));
     let leader = stage.answer(ticket).expect("alone").member_id;
@@ -242,7 +242,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
 }
 
 #[test]
-fn a_static_member_that_changes_the_protocol_makes_all_join() {
+fn static_member_with_a_new_protocol_starts_a_rebalance() {
     let mut stage = Stage::new();
     let first =
         JoinGroupRequest { group_instance_id: Some("one".to_owned()), ..consumer("", &["a", "b"]) };
@@ -257,7 +257,7 @@ fn a_static_member_that_changes_the_protocol_makes_all_join() {
 /// A static member's second instance takes over, and the first one's waiting request is fenced
 /// immediately.
 #[test]
-fn of_two_static_members_of_one_name_the_later_one_stays() {
+fn later_static_member_fences_the_earlier_one() {
     let mut stage = Stage::new();
     let (other, ticket) = join_twice(&mut stage, consumer("", &["range"]));
     stage.answer(ticket);
@@ -274,7 +274,7 @@ fn of_two_static_members_of_one_name_the_later_one_stays() {
 }
 
 #[test]
-fn a_store_that_fails_hands_nothing_out() {
+fn failed_write_distributes_no_assignment() {
     let mut stage = Stage::new();
     let (id, ticket) = join_twice(&mut stage, consumer("", &["range"]));
     stage.answer(ticket);
@@ -288,7 +288,7 @@ fn a_store_that_fails_hands_nothing_out() {
 }
 
 #[test]
-fn a_group_is_no_larger_than_it_may_be() {
+fn group_size_and_byte_limits_are_enforced() {
     let mut stage = Stage::with(GroupSettings { max_size: 2, ..GroupSettings::default() });
     two(&mut stage);
     let third = stage.join(consumer("", &["range"]));
@@ -304,7 +304,7 @@ fn a_group_is_no_larger_than_it_may_be() {
 }
 
 #[test]
-fn an_empty_group_may_wait_for_more_members() {
+fn initial_rebalance_delay_waits_for_more_members() {
     let settings = GroupSettings { initial_rebalance_delay_ms: 3_000, ..GroupSettings::default() };
     let mut stage = Stage::with(settings);
     let (_, first) = join_twice(&mut stage, consumer("", &["range"]));
@@ -319,7 +319,7 @@ fn an_empty_group_may_wait_for_more_members() {
 
 /// Pending member ids use memory as members do, so both count toward the limit for all groups.
 #[test]
-fn whoever_asks_for_an_id_counts() {
+fn pending_member_ids_count_toward_memory_use() {
     let mut stage = Stage::new();
     assert_eq!(stage.group.memory(), 0);
     stage.join(consumer("", &["range"]));

@@ -17,7 +17,7 @@ fn offsets(offset: i64) -> SinkOffsets {
 }
 
 #[test]
-fn only_what_is_durable_moves_the_offset() {
+fn only_durable_records_advance_the_offset() {
     let mut tracker = opened(10);
     (10..20).for_each(|offset| tracker.accept(&at(0), offset));
     assert_eq!(tracker.accepted(), offsets(20));
@@ -31,7 +31,7 @@ fn only_what_is_durable_moves_the_offset() {
 }
 
 #[test]
-fn what_holds_nothing_for_the_sink_is_passed_once_all_before_is_durable() {
+fn offsets_without_records_are_passed_once_earlier_ones_are_durable() {
     let mut tracker = opened(0);
     tracker.accept(&at(0), 4);
     tracker.pass(&at(0), 9);
@@ -56,7 +56,7 @@ fn a_bad_record_is_not_passed_before_its_letter_is_acknowledged() {
 }
 
 #[test]
-fn more_than_was_accepted_is_refused() {
+fn durable_offset_beyond_the_accepted_one_is_rejected() {
     let mut tracker = opened(0);
     tracker.accept(&at(0), 0);
     let claims = SinkOffsets::from([(at(0), 7), (at(1), 1)]);
@@ -65,7 +65,7 @@ fn more_than_was_accepted_is_refused() {
 }
 
 #[test]
-fn a_rewind_is_counted_from_and_a_closed_partition_not_at_all() {
+fn rewind_lowers_the_offset_and_closed_partitions_are_ignored() {
     let mut tracker = opened(0);
     (0..10).for_each(|offset| tracker.accept(&at(0), offset));
     tracker.settle(offsets(10));
@@ -208,7 +208,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
     #[test]
-    fn a_stored_offset_never_passes_what_is_open(steps in proptest::collection::vec(step(), 1..120)) {
+    fn committed_offset_never_passes_a_pending_record(steps in proptest::collection::vec(step(), 1..120)) {
         let mut model = Model { fates: Vec::new(), next: 0, committed: 0, tracker: opened(0) };
         for step in steps {
             model.apply(step);

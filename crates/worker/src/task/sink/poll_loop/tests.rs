@@ -19,7 +19,7 @@ fn at(partition: i32) -> TopicPartition {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_durable_is_committed_and_read_once() {
+async fn durable_records_are_committed_and_delivered_once() {
     let rig = Rig::start(2).await;
     rig.write(0, &["a", "b", "c"]).await;
     rig.write(1, &["d"]).await;
@@ -36,7 +36,7 @@ async fn what_is_durable_is_committed_and_read_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_accepted_and_not_durable_moves_no_offset_and_comes_again_after_a_crash() {
+async fn non_durable_records_are_uncommitted_and_redelivered_after_a_crash() {
     let rig = Rig::start(1).await;
     rig.shelves.shelf().soft = true;
     rig.write(0, &["a", "b"]).await;
@@ -55,7 +55,7 @@ async fn what_is_accepted_and_not_durable_moves_no_offset_and_comes_again_after_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_at_any_point_nothing_is_missing_and_no_offset_is_ahead() {
+async fn random_kills_lose_no_record_and_commit_nothing_early() {
     let rig = Rig::start(2).await;
     let kills = highwater_testkit::rounds(20) as usize;
     let (mut written, mut to_repeat) = (0, 0);
@@ -85,7 +85,7 @@ async fn killed_at_any_point_nothing_is_missing_and_no_offset_is_ahead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_batch_is_given_again_and_the_status_says_so() {
+async fn rejected_batch_is_retried_and_shown_in_the_status() {
     let rig = Rig::start(1).await;
     let refusals = std::iter::repeat_n(Put::Fail(away()), 8);
     rig.shelves.shelf().script.extend(refusals);
@@ -101,7 +101,7 @@ async fn a_refused_batch_is_given_again_and_the_status_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_shorter_than_the_brokers_take_is_named_with_its_bounds() {
+async fn session_timeout_below_the_brokers_minimum_names_the_key() {
     let rig = Rig::start_with(1, 2000).await;
     let failed = rig.run(0, &[]).await.failed().await;
     assert_eq!(failed.code, "SINK_GROUP_REFUSED");
@@ -109,7 +109,7 @@ async fn a_session_shorter_than_the_brokers_take_is_named_with_its_bounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_does_not_exist_is_waited_for_and_the_status_says_so() {
+async fn missing_topic_is_awaited_and_shown_in_the_status() {
     let rig = Rig::start(1).await;
     let often = ("consumer.override.metadata.max.age.ms", "100");
     let mut none = rig.run(0, &[("topics", "later"), often]).await;
@@ -129,7 +129,7 @@ async fn a_topic_that_does_not_exist_is_waited_for_and_the_status_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_that_outlasts_its_time_stops_the_task() {
+async fn error_beyond_the_retry_timeout_stops_the_task() {
     let rig = Rig::start(1).await;
     let refusals = std::iter::repeat_n(Put::Fail(away()), 1000);
     rig.shelves.shelf().script.extend(refusals);
@@ -141,7 +141,7 @@ async fn an_error_that_outlasts_its_time_stops_the_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_that_is_full_is_given_the_rest_later() {
+async fn full_sink_receives_the_remaining_records_later() {
     let rig = Rig::start(1).await;
     rig.shelves.shelf().script.extend([Put::Take(1), Put::Take(0), Put::Take(2)]);
     rig.write(0, &["a", "b", "c", "d"]).await;
@@ -205,7 +205,7 @@ async fn a_paused_task_reads_nothing_and_keeps_its_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_is_paused_while_its_records_wait_takes_no_turn_after_the_other() {
+async fn paused_task_with_waiting_records_does_not_spin() {
     let rig = Rig::start(1).await;
     rig.shelves.shelf().script.extend(std::iter::repeat_n(Put::Fail(away()), 1000));
     rig.write(0, &["a"]).await;
@@ -231,7 +231,7 @@ async fn assert_calm(meter: &TaskMetrics) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_that_rewinds_is_given_the_same_again() {
+async fn rewind_delivers_records_again() {
     let rig = Rig::start(1).await;
     rig.write(0, &["a", "b", "c"]).await;
     let running = rig.run(0, &[]).await;
@@ -246,7 +246,7 @@ async fn a_sink_that_rewinds_is_given_the_same_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_share_partitions_and_what_is_given_away_is_flushed_first() {
+async fn tasks_share_partitions_and_flush_before_a_rebalance() {
     let rig = Rig::start(4).await;
     let one = rig.run(0, &[("offset.flush.interval.ms", "60000")]).await;
     for partition in 0..4 {
@@ -267,14 +267,14 @@ async fn tasks_share_partitions_and_what_is_given_away_is_flushed_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_an_offset_a_task_that_must_have_one_fails() {
+async fn task_with_reset_none_fails_without_an_offset() {
     let rig = Rig::start(1).await;
     let running = rig.run(0, &[("consumer.override.auto.offset.reset", "none")]).await;
     assert_eq!(running.failed().await.code, "SINK_NO_OFFSET");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_sink_does_is_counted_and_so_is_what_it_does_not() {
+async fn sink_metrics_count_records_retries_skips_and_lag() {
     let rig = Rig::start(1).await;
     rig.shelves.shelf().script.extend([Put::Take(1), Put::Fail(away()), Put::Take(0)]);
     rig.write(0, &["a", BAD, "c"]).await;
@@ -306,7 +306,7 @@ const LETTERS: (&str, &str) = ("errors.deadletterqueue.topic.name", "dead");
 const STORY: (&str, &str) = ("errors.deadletterqueue.context.headers.enable", "true");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_cannot_be_read_stops_the_task_unless_it_is_tolerated() {
+async fn unconvertible_record_stops_the_task_unless_tolerated() {
     let rig = Rig::start(1).await;
     rig.write(0, &["1", "{no json", "3"]).await;
     let failed = rig.run(0, &[JSON, PLAIN]).await.failed().await;
@@ -334,7 +334,7 @@ async fn a_record_that_cannot_be_read_stops_the_task_unless_it_is_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_cannot_be_transformed_is_a_dead_letter_with_its_own_bytes() {
+async fn failed_transform_writes_the_original_bytes_as_a_dead_letter() {
     let rig = Rig::start(1).await;
     rig.write(0, &[r#"{"a":1}"#, "7"]).await;
     let field = [
@@ -367,7 +367,7 @@ const DROPS: [(&str, &str); 6] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_pass_what_transforms_drop() {
+async fn offsets_advance_past_dropped_records() {
     let rig = Rig::start(1).await;
     rig.write(0, &["a", "b", "c"]).await;
     let running = rig.run(0, &DROPS).await;
@@ -378,7 +378,7 @@ async fn offsets_pass_what_transforms_drop() {
 
 /// Every second record is dropped, while the sink fails, accepts partial batches and is killed.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_at_any_point_what_is_dropped_never_carries_an_offset_over_what_is_not() {
+async fn dropped_records_never_advance_the_offset_past_undelivered_ones() {
     let rig = Rig::start(1).await;
     let drops = [
         ("transforms", "field,drop"),
@@ -413,7 +413,7 @@ async fn killed_at_any_point_what_is_dropped_never_carries_an_offset_over_what_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_are_those_of_the_topic_that_was_read_whatever_transforms_call_it() {
+async fn offsets_use_the_original_topic_after_rerouting() {
     let rig = Rig::start(1).await;
     rig.write(0, &["a", "b"]).await;
     let route = [
@@ -429,7 +429,7 @@ async fn offsets_are_those_of_the_topic_that_was_read_whatever_transforms_call_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_the_log_lacks_the_offset_both_edges_are_kept() {
+async fn out_of_range_reset_records_both_offsets() {
     let rig = Rig::start(1).await;
     rig.write(0, &["a", "b"]).await;
     let beyond = [(at(0), 9)].into();

@@ -203,7 +203,7 @@ proptest! {
     #![proptest_config(highwater_testkit::config(2_000))]
 
     #[test]
-    fn nothing_is_stored_before_it_is_safe_nor_told_before_it_is_stored(
+    fn offset_is_stored_only_when_safe_and_confirmed_only_when_stored(
         steps in prop::collection::vec(step(), 0..80),
     ) {
         let mut model = Model::default();
@@ -220,7 +220,7 @@ proptest! {
 
     /// A transaction's offset covers exactly the records that the transaction makes visible.
     #[test]
-    fn in_a_transaction_no_record_is_without_the_offset_that_covers_it(
+    fn transactional_offset_covers_every_sent_record(
         steps in prop::collection::vec(step(), 0..80),
     ) {
         let mut model = Model { in_transactions: true, ..Model::default() };
@@ -237,7 +237,7 @@ proptest! {
 
     /// Once all records are acknowledged, the newest position is stored.
     #[test]
-    fn what_is_acknowledged_is_stored_in_the_end(
+    fn acknowledged_position_is_eventually_stored(
         steps in prop::collection::vec(
             prop_oneof![
                 (0..2_i32).prop_map(|partition| Step::Send { partition }),
@@ -292,7 +292,7 @@ fn an_idle_position_is_due_at_most_once_a_second_and_never_over_records_in_fligh
 }
 
 #[test]
-fn a_record_that_is_left_out_waits_for_those_before_it() {
+fn skipped_record_waits_for_earlier_records() {
     let mut tracker = OffsetTracker::new(Cover::Acknowledged, Tail::default(), Instant::now());
     tracker.left_out(position(1));
     assert_eq!(ordinal(&tracker.store().unwrap().offset), 1, "nothing is before it");

@@ -165,7 +165,7 @@ fn sent(writer: &MemoryWriter) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_goes_on_to_the_end_of_the_transaction_and_stores_it() {
+async fn drain_finishes_the_transaction_and_stores_its_offset() {
     let polls = vec![
         Ok(vec![item(1, true), item(2, false)]),
         Ok(vec![item(3, false)]),
@@ -183,7 +183,7 @@ async fn a_drain_goes_on_to_the_end_of_the_transaction_and_stores_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_that_takes_too_long_is_cut_and_stores_what_is_acknowledged() {
+async fn drain_timeout_stores_the_acknowledged_offset() {
     let Bench { writer, told, stop, running } = bench(vec![Ok(vec![item(1, false)])]);
     let running = tokio::spawn(running.run());
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -224,7 +224,7 @@ async fn offsets_are_stored_at_most_once_an_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_stored_or_told_while_nothing_is_acknowledged() {
+async fn nothing_is_stored_or_confirmed_without_an_acknowledgement() {
     let Bench { writer, told, stop, running } =
         bench(vec![Ok(vec![item(1, true), item(2, true), item(3, true)])]);
     writer.0.lock().unwrap().held = true;
@@ -240,7 +240,7 @@ async fn nothing_is_stored_or_told_while_nothing_is_acknowledged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_position_is_stored_and_told() {
+async fn idle_position_is_stored_and_confirmed() {
     let Bench { writer, told, stop, running } =
         bench(vec![Ok(vec![SourceItem::Idle(position(9))])]);
     let running = tokio::spawn(running.run());
@@ -252,7 +252,7 @@ async fn an_idle_position_is_stored_and_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_an_error_of_the_source_the_acknowledged_prefix_is_stored_but_not_told() {
+async fn source_error_stores_the_acknowledged_offset_without_confirming() {
     let error = ConnectorError::again("GONE", ErrorKind::Source, "the source went away");
     let Bench { writer, told, running, stop } = bench(vec![Ok(vec![item(1, false)]), Err(error)]);
     assert_eq!(running.run().await.unwrap_err().code, "GONE");
@@ -262,7 +262,7 @@ async fn after_an_error_of_the_source_the_acknowledged_prefix_is_stored_but_not_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_offset_write_ends_the_run_and_tells_nothing() {
+async fn failed_offset_write_ends_the_run_and_confirms_nothing() {
     let Bench { writer, told, running, stop } = bench(vec![Ok(vec![item(1, true)])]);
     writer.0.lock().unwrap().offsets_fail = true;
     assert_eq!(running.run().await.unwrap_err().code, "LOG_WRITE_FAILED");
@@ -278,7 +278,7 @@ fn committed(writer: &MemoryWriter) -> Vec<(usize, i64)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_ends_with_a_poll_and_never_inside_one_of_the_source() {
+async fn poll_boundary_never_splits_a_source_transaction() {
     let polls = vec![
         Ok(vec![item(1, true), item(2, true)]),
         Ok(vec![item(3, true), item(4, false)]),
@@ -296,7 +296,7 @@ async fn a_transaction_ends_with_a_poll_and_never_inside_one_of_the_source() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connector_ends_transactions_inside_a_poll_and_a_part_of_one_is_given_up_at_a_stop() {
+async fn connector_boundary_commits_mid_poll_and_aborts_a_partial_at_stop() {
     let polls = vec![Ok(vec![item(1, false), item(2, true), item(3, true), item(4, false)])];
     let Bench { writer, told, stop, running } = exactly_once(Boundary::Connector, polls);
     let running = tokio::spawn(running.run());
@@ -310,7 +310,7 @@ async fn a_connector_ends_transactions_inside_a_poll_and_a_part_of_one_is_given_
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_open_when_a_task_stops_is_committed() {
+async fn open_transaction_is_committed_at_a_stop() {
     let Bench { writer, stop, running, .. } =
         exactly_once(Boundary::Interval(Duration::from_secs(50)), vec![Ok(vec![item(1, true)])]);
     let running = tokio::spawn(running.run());
@@ -322,7 +322,7 @@ async fn what_is_open_when_a_task_stops_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_fails_gives_up_what_is_open_in_a_transaction() {
+async fn failed_task_aborts_its_open_transaction() {
     let error = ConnectorError::again("GONE", ErrorKind::Source, "the source went away");
     let polls = vec![Ok(vec![item(1, true)]), Ok(vec![item(2, false)]), Err(error)];
     let Bench { writer, told, running, stop } = exactly_once(Boundary::Poll, polls);
@@ -333,7 +333,7 @@ async fn a_task_that_fails_gives_up_what_is_open_in_a_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_commit_of_unknown_outcome_ends_the_run_and_tells_nothing_and_aborts_nothing() {
+async fn unknown_commit_outcome_ends_the_run_without_confirm_or_abort() {
     let Bench { writer, told, running, stop } =
         exactly_once(Boundary::Poll, vec![Ok(vec![item(1, true)])]);
     writer.0.lock().unwrap().commits_fail = true;
@@ -344,7 +344,7 @@ async fn a_commit_of_unknown_outcome_ends_the_run_and_tells_nothing_and_aborts_n
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_position_is_a_transaction_of_its_own() {
+async fn idle_position_is_committed_in_its_own_transaction() {
     let Bench { writer, told, stop, running } =
         exactly_once(Boundary::Poll, vec![Ok(vec![SourceItem::Idle(position(9))])]);
     let running = tokio::spawn(running.run());
@@ -356,7 +356,7 @@ async fn an_idle_position_is_a_transaction_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_source_does_is_counted() {
+async fn source_metrics_count_records_batches_and_commits() {
     let polls = vec![Ok(vec![item(1, false), item(2, true)]), Ok(vec![]), Ok(vec![item(3, true)])];
     let Bench { stop, running, .. } = bench(polls);
     let record_writer =
@@ -415,7 +415,7 @@ fn written(writer: &MemoryWriter) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn values_are_written_as_the_converter_has_them() {
+async fn values_are_serialized_by_the_converter() {
     let mut bench = bench(vec![Ok(vec![value(1), value(2)])]);
     bench.running.values = Some(values(&[LONG], false));
     let (writer, told) = (bench.writer.clone(), bench.told.clone());
@@ -425,7 +425,7 @@ async fn values_are_written_as_the_converter_has_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_transform_drops_moves_the_position_on_and_is_not_written() {
+async fn dropped_record_advances_the_position_and_is_not_written() {
     for contract in [Contract::AtLeastOnce, by_poll()] {
         let mut bench = bench_under(contract, vec![Ok(vec![value(1), value(2)])]);
         bench.running.values = Some(values(&[&DROPS[..], &[LONG]].concat(), false));
@@ -459,7 +459,7 @@ async fn a_record_that_cannot_be_converted_stops_the_task_unless_it_is_tolerated
 
 /// The registry URL points to a port on which nothing listens.
 #[tokio::test]
-async fn a_task_whose_registry_is_away_stops_when_it_shall_and_keeps_its_position() {
+async fn task_with_unreachable_registry_stops_and_keeps_its_position() {
     let mut bench = bench(vec![Ok(vec![text_value(1)])]);
     let avro = [
         ("value.converter", "Avro"),

@@ -43,7 +43,7 @@ const WIDE: usize = 1 << 20;
 const FREE: TopicFacts = TopicFacts { max_message_bytes: None, compacted: false };
 
 #[tokio::test]
-async fn a_table_description_is_acknowledged_before_anything_behind_it_is_sent() {
+async fn table_description_is_acknowledged_before_later_records_are_sent() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, FREE);
     writer.0.lock().unwrap().held = true;
@@ -55,7 +55,7 @@ async fn a_table_description_is_acknowledged_before_anything_behind_it_is_sent()
 }
 
 #[tokio::test]
-async fn a_record_above_the_connectors_limit_stops_by_name() {
+async fn record_above_the_connectors_limit_fails_with_details() {
     let writer = MemoryWriter::default();
     let facts = TopicFacts { max_message_bytes: Some(1_000), ..FREE };
     let mut record_writer = record_writer(&writer, 60, facts);
@@ -77,7 +77,7 @@ async fn a_record_above_the_connectors_limit_stops_by_name() {
 }
 
 #[tokio::test]
-async fn a_record_above_the_topics_limit_stops_too() {
+async fn record_above_the_topics_limit_fails() {
     let facts = TopicFacts { max_message_bytes: Some(200), ..FREE };
     let mut record_writer = record_writer(&MemoryWriter::default(), 10_000, facts);
     record_writer.accept(record(RecordKind::Event, &"x".repeat(60))).await.unwrap();
@@ -87,7 +87,7 @@ async fn a_record_above_the_topics_limit_stops_too() {
 }
 
 #[tokio::test]
-async fn a_record_without_key_stops_before_a_compacted_topic() {
+async fn keyless_record_for_a_compacted_topic_fails() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, TopicFacts { compacted: true, ..FREE });
     record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
@@ -114,7 +114,7 @@ async fn the_other_key_of_a_row_goes_into_a_header() {
 }
 
 #[tokio::test]
-async fn further_headers_stand_behind_those_that_every_source_has() {
+async fn source_specific_headers_follow_the_common_ones() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, FREE);
     let other_key = Some(OtherKey::Old(Bytes::from_static(b"k")));
@@ -130,7 +130,7 @@ async fn further_headers_stand_behind_those_that_every_source_has() {
 }
 
 #[tokio::test]
-async fn an_explicit_offset_waits_for_what_is_in_flight() {
+async fn explicit_offset_waits_for_records_in_flight() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, FREE);
     record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
@@ -140,7 +140,7 @@ async fn an_explicit_offset_waits_for_what_is_in_flight() {
 }
 
 #[tokio::test]
-async fn a_failed_offset_write_gives_nothing_out_any_more() {
+async fn no_offset_is_stored_after_a_failed_offset_write() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, FREE);
     record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
