@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::authn::mechanism::Hash;
 use crate::authn::password::Password;
 use crate::authn::rate_limit::LoginRateLimit;
-use crate::authn::token::Shown;
+use crate::authn::token::PresentedToken;
 use crate::authn::verifier::{SALT, Verifier};
 use crate::authz::operation::Operation;
 use crate::authz::principal::Principal;
@@ -31,13 +31,13 @@ const OWN_ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 /// Authenticates a listener's clients and authorizes their operations.
 #[derive(Debug)]
 pub struct Access {
-    kind: Listeners,
+    kind: LoginMode,
     contents: RwLock<Arc<Contents>>,
     attempts: LoginRateLimit,
 }
 
 #[derive(Debug)]
-enum Listeners {
+enum LoginMode {
     /// No authentication: every client is this principal.
     Unlocked(Principal),
     /// Only the server's internal clients can log in.
@@ -79,19 +79,19 @@ impl fmt::Debug for OwnLogin {
 }
 
 impl Access {
-    fn with(kind: Listeners, contents: Contents) -> Self {
+    fn with(kind: LoginMode, contents: Contents) -> Self {
         let contents = RwLock::new(Arc::new(contents));
         Self { kind, contents, attempts: LoginRateLimit::default() }
     }
 
     /// Treats every client as the server itself. Intended for a log embedded in a program.
     pub fn trusted() -> Self {
-        Self::with(Listeners::Unlocked(Principal::Server), Contents::default())
+        Self::with(LoginMode::Unlocked(Principal::Server), Contents::default())
     }
 
     /// Requires no login. Every client may do everything that is not reserved for the server.
     pub fn open() -> Self {
-        Self::with(Listeners::Unlocked(Principal::Anonymous), Contents::default())
+        Self::with(LoginMode::Unlocked(Principal::Anonymous), Contents::default())
     }
 
     /// Generates the internal login and accepts only that login, which authenticates as the server
@@ -109,7 +109,7 @@ impl Access {
             tokens: Vec::new(),
         };
         let contents = Contents { users: Users::new([own]), ..Contents::default() };
-        (Self::with(Listeners::Own, contents), OwnLogin { secret })
+        (Self::with(LoginMode::Own, contents), OwnLogin { secret })
     }
 
     /// Authenticates the users in `file`.
@@ -120,14 +120,14 @@ impl Access {
         let stamp = file.stamp();
         let contents = file.read()?;
         let seen = Mutex::new(Seen { stamp, unread: None });
-        Ok(Self::with(Listeners::Users(file, seen), contents))
+        Ok(Self::with(LoginMode::Users(file, seen), contents))
     }
 
     /// Returns the principal of every client, or `None` if clients must log in.
     pub fn everybody(&self) -> Option<Principal> {
         match &self.kind {
-            Listeners::Unlocked(principal) => Some(principal.clone()),
-            Listeners::Own | Listeners::Users(..) => None,
+            LoginMode::Unlocked(principal) => Some(principal.clone()),
+            LoginMode::Own | LoginMode::Users(..) => None,
         }
     }
 
@@ -137,7 +137,7 @@ impl Access {
     /// # Errors
     /// Fails once per change of the file, if it cannot be read.
     pub fn refresh(&self) -> Result<bool, AccessError> {
-        let Listeners::Users(file, seen) = &self.kind else { return Ok(false) };
+        let LoginMode::Users(file, seen) = &self.kind else { return Ok(false) };
         let mut seen = seen.lock();
         let stamp = file.stamp();
         let (unchanged, told) = (seen.stamp == stamp, seen.unread);
@@ -188,7 +188,7 @@ impl Access {
     /// Returns the principal that owns a bearer token, if the token is valid.
     pub fn bearer(&self, token: &str) -> Option<Principal> {
         let contents = Arc::clone(&self.contents.read());
-        let user = contents.users.with_token(&Shown::new(token)?)?;
+        let user = contents.users.with_token(&PresentedToken::new(token)?)?;
         Some(self.principal(&user.name))
     }
 
@@ -220,8 +220,8 @@ impl Access {
 
     fn principal(&self, name: &str) -> Principal {
         match self.kind {
-            Listeners::Own => Principal::Server,
-            Listeners::Unlocked(_) | Listeners::Users(..) => Principal::user(name),
+            LoginMode::Own => Principal::Server,
+            LoginMode::Unlocked(_) | LoginMode::Users(..) => Principal::user(name),
         }
     }
 }
@@ -320,7 +320,7 @@ mod tests {
     fn io_error_on_the_users_file_is_retried() {
         let (dir, file) = with_ann();
         let access = Access::of_users(file.clone()).unwrap();
-        let Listeners::Users(_, seen) = &access.kind else { panic!("it has users") };
+        let LoginMode::Users(_, seen) = &access.kind else { panic!("it has users") };
         put(&file, "ann", b"another one", None);
         // Simulate a read that failed because no file descriptor was free.
         *seen.lock() = Seen { stamp: file.stamp(), unread: Some(AccessError::FILE) };

@@ -63,5 +63,9 @@ pub use users::visible_columns::VisibleColumns;
 // Former names.
 pub use {
     AuthorizationHeader as Authorization, LoginError as Refusal, LoginRateLimit as Attempts,
-    Session as Pass, VisibleColumns as Sight,
+    VisibleColumns as Sight,
 };
+
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `Session`")]
+pub type Pass = Session;

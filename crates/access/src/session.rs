@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use crate::access::Access;
 use crate::authn::password::Password;
-use crate::authn::token::Shown;
+use crate::authn::token::PresentedToken;
 use crate::authn::verifier::Verifier;
 use crate::authz::operation::Operation;
 use crate::authz::principal::Principal;
@@ -24,7 +24,7 @@ pub struct Session {
 
 #[derive(Clone)]
 enum Proof {
-    Token(Shown),
+    Token(PresentedToken),
     /// The user's verifiers at the time of the login.
     Password(Vec<Verifier>),
     /// Expiry time in seconds since the Unix epoch.
@@ -49,7 +49,7 @@ impl Session {
 
     /// Authenticates a bearer token. Returns `None` if it is invalid.
     pub fn of_token(access: &Arc<Access>, token: &str) -> Option<Self> {
-        let (principal, proof) = (access.bearer(token)?, Proof::Token(Shown::new(token)?));
+        let (principal, proof) = (access.bearer(token)?, Proof::Token(PresentedToken::new(token)?));
         Some(Self { access: access.clone(), principal, proof })
     }
 

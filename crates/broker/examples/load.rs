@@ -13,7 +13,7 @@ use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Load {
     broker: String,
@@ -63,7 +63,7 @@ impl Load {
         config.set("batch.num.messages", &self.batch);
         let producer: ThreadedProducer<Strict> = config.create_with_context(Strict)?;
         // Fetch the partition leaders before the timer starts.
-        producer.client().fetch_metadata(Some(&self.topic), PATIENCE)?;
+        producer.client().fetch_metadata(Some(&self.topic), TIMEOUT)?;
         let payload = vec![b'x'; self.bytes];
         let mut timestamp = self.first_timestamp()?;
         let began = Instant::now();
@@ -81,7 +81,7 @@ impl Load {
                 record = back;
             }
         }
-        producer.flush(PATIENCE)?;
+        producer.flush(TIMEOUT)?;
         Ok(began.elapsed())
     }
 
@@ -99,7 +99,7 @@ impl Load {
         reader.assign(&all)?;
         let mut began = None;
         for _ in 0..self.records {
-            let message = reader.poll(PATIENCE).ok_or("no record came")??;
+            let message = reader.poll(TIMEOUT).ok_or("no record came")??;
             if message.payload_len() != self.bytes {
                 return Err("a record of another size".into());
             }

@@ -15,7 +15,7 @@ use crate::config::{BrokerConfig, Endpoint, Reach};
 use crate::counters;
 use crate::error::BrokerError;
 use crate::network::listener;
-use crate::node::{HASHED_AT_ONCE, Node};
+use crate::node::{MAX_CONCURRENT_HASHES, Node};
 use crate::wire::memory_pool::MemoryPool;
 
 /// A running broker. Dropping it stops it without waiting.
@@ -51,7 +51,7 @@ impl Broker {
             coordinator,
             advertised: advertised(&config, local_addr),
             memory: MemoryPool::new(config.limits.memory_bytes),
-            hashing: Semaphore::new(HASHED_AT_ONCE),
+            hashing: Semaphore::new(MAX_CONCURRENT_HASHES),
             config,
             stopping,
         });

@@ -11,7 +11,7 @@ use crate::config::{BrokerConfig, Endpoint};
 use crate::wire::memory_pool::MemoryPool;
 
 /// Maximum number of concurrent password hashes across all connections. Hashing is CPU-bound.
-pub(crate) const HASHED_AT_ONCE: usize = 2;
+pub(crate) const MAX_CONCURRENT_HASHES: usize = 2;
 
 /// The shared state of the cluster's single broker.
 pub(crate) struct Node {

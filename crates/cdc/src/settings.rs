@@ -1,7 +1,7 @@
 //! Settings of the sources that have Debezium's key names.
 
 use highwater_connector::{
-    CONNECTOR_NAME, Config, ConfigKey, Importance, Keeps, KeyType, Routing, SideTopic, Topics,
+    CONNECTOR_NAME, Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics,
     Writers, keys, schema_topic,
 };
 
@@ -82,13 +82,13 @@ pub fn topics(config: &Config) -> Topics {
     let prefix = config.text("topic.prefix");
     let own = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
     let mut side = vec![
-        own(state_topic(prefix), Keeps::Newest),
-        own(signals_topic(prefix), Keeps::For(SIGNAL_RETENTION)),
+        own(state_topic(prefix), Retention::Newest),
+        own(signals_topic(prefix), Retention::For(SIGNAL_RETENTION)),
     ];
     // Beside a trail, the worker creates only the topics that are declared.
     if let (false, Ok(options)) = (is_per_table(config), Options::read(config, prefix, false)) {
         let topics = options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
-        side.extend(topics.map(|name| own(name.to_string(), Keeps::For(SIGNAL_RETENTION))));
+        side.extend(topics.map(|name| own(name.to_string(), Retention::For(SIGNAL_RETENTION))));
     }
     Topics { routing: routing(config), schema: Some(schema_topic(prefix)), side }
 }

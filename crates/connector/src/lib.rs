@@ -45,7 +45,7 @@ mod json;
 mod json_scanner;
 mod offset;
 mod offset_move;
-mod order;
+mod operator_action;
 mod path;
 mod record;
 mod sink;
@@ -73,26 +73,49 @@ pub use json::Json;
 pub use json_scanner::JsonScanner;
 pub use offset::{Position, SourceOffset, SourcePartition};
 pub use offset_move::{
-    DeliveredRecord, MovePlan, MoveTarget, RecordCount, Redelivery, RedeliveryFilter, Repeats,
-    start_over_remedy,
+    DeliveredRecord, MovePlan, MoveTarget, RecordCount, Redelivery, RedeliveryCount,
+    RedeliveryFilter, start_over_remedy,
 };
-pub use order::{Order, OrderedWrite, Outcome, SideTopics};
+pub use operator_action::{ActionWrite, OperatorAction, Outcome, SideTopics};
 pub use path::{DEBEZIUM_DEFAULTS, IGNORED, RecordPath};
 pub use record::{
     NEW_KEY_HEADER, OLD_KEY_HEADER, OtherKey, RecordKind, RecordValues, SourceItem, SourceRecord,
     ValueRecord,
 };
 pub use sink::{
-    LogRecord, Receipt, SinkConnector, SinkContext, SinkOffsets, SinkProgress, SinkRecord,
-    SinkTask, SinkTrouble,
+    LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    SinkRecord, SinkTask,
 };
 pub use source::{
-    ExactlyOnce, Keeps, LoggedRecord, OffsetChange, OffsetVerdict, OwnRecord, RecordForm, Routing,
-    SideTopic, SkippedRow, SourceConnector, SourceTask, Start, TaskStore, Topics, Writers,
+    ExactlyOnce, LoggedRecord, OffsetChange, OffsetDecision, OwnRecord, RecordForm, Retention,
+    Routing, SideTopic, SkippedRow, SourceConnector, SourceTask, Start, TaskStore, Topics, Writers,
 };
 pub use states::{ColumnStates, STATES_HEADER};
 pub use table::{
     Column, TableDescription, TableKey, contained_name, name_part, qualified_name, schema_topic,
 };
 pub use tail::{TAIL_HEADER, Tail, TailEntry};
-pub use translation::{Fate, Translated, Translation};
+pub use translation::{PropertyOutcome, Translated, Translation};
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `RedeliveryCount`")]
+pub type Repeats = RedeliveryCount;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `OperatorAction`")]
+pub type Order = OperatorAction;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ActionWrite`")]
+pub type OrderedWrite = ActionWrite;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `SinkFailure`")]
+pub type SinkTrouble = SinkFailure;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `Retention`")]
+pub type Keeps = Retention;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `OffsetDecision`")]
+pub type OffsetVerdict = OffsetDecision;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `PropertyOutcome`")]
+pub type Fate = PropertyOutcome;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::{CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, OffsetVerdict, SourceOffset};
+use crate::{CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
 
 /// Returns the remedy for a position from which a connector cannot resume. It ends with a command.
 pub fn start_over_remedy(goal: &str) -> String {
@@ -79,14 +79,14 @@ pub enum Redelivery {
 pub type RedeliveryFilter = Box<dyn Fn(DeliveredRecord<'_>) -> Redelivery + Send + Sync>;
 
 /// The records that a move delivers again.
-pub enum Repeats {
+pub enum RedeliveryCount {
     /// The source has counted them.
     Counted(RecordCount),
     /// The worker counts them in the log.
     InLog(RedeliveryFilter),
 }
 
-impl fmt::Debug for Repeats {
+impl fmt::Debug for RedeliveryCount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Counted(count) => count.fmt(f),
@@ -101,7 +101,7 @@ pub struct MovePlan {
     /// The offset to store, or `None` to remove the stored one.
     pub offset: Option<SourceOffset>,
     /// The records that are delivered again.
-    pub again: Repeats,
+    pub again: RedeliveryCount,
     /// The records that are never delivered.
     pub skipped: RecordCount,
     /// Whether a new snapshot makes up for the skipped records, so that the skip needs no confirmation.
@@ -120,7 +120,7 @@ impl MovePlan {
         };
         Self {
             offset,
-            again: Repeats::Counted(unknown("delivered again")),
+            again: RedeliveryCount::Counted(unknown("delivered again")),
             skipped: unknown("skipped"),
             has_snapshot: false,
             effects: Vec::new(),
@@ -143,7 +143,7 @@ impl MovePlan {
             )
         };
         Self {
-            again: Repeats::Counted(RecordCount::Unknown(again.to_owned())),
+            again: RedeliveryCount::Counted(RecordCount::Unknown(again.to_owned())),
             skipped: RecordCount::Unknown(skipped.to_owned()),
             has_snapshot,
             ..Self::new(None)
@@ -169,7 +169,7 @@ impl MoveTarget {
     }
 }
 
-impl OffsetVerdict {
+impl OffsetDecision {
     /// Returns the accepted offset.
     ///
     /// # Errors

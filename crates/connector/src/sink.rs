@@ -77,7 +77,7 @@ pub struct Receipt {
 
 /// A failure in a sink that writes accepted records in the background.
 #[derive(Clone, Debug)]
-pub enum SinkTrouble {
+pub enum SinkFailure {
     /// The sink is retrying. The task fails if this lasts longer than `errors.retry.timeout`.
     Stalled(ConnectorError),
     /// The sink has given up, and the run ends with this error.
@@ -300,7 +300,7 @@ pub trait SinkTask: Send {
 
     /// Returns a failure of background writing. The worker checks it after every poll, even without
     /// records. If it ends the run, a clean shutdown comes first. The default is `None`.
-    fn trouble(&self) -> Option<SinkTrouble> {
+    fn trouble(&self) -> Option<SinkFailure> {
         None
     }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
-    MoveTarget, Order, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
+    MoveTarget, OperatorAction, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
     SourcePartition, TableDescription,
 };
 
@@ -58,7 +58,7 @@ pub struct SideTopic {
     /// The topic name.
     pub name: String,
     /// The retention policy.
-    pub keeps: Keeps,
+    pub keeps: Retention,
     /// The clients that may write to the topic.
     pub writers: Writers,
 }
@@ -74,7 +74,7 @@ pub enum Writers {
 
 /// The retention policy of a side topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Keeps {
+pub enum Retention {
     /// The topic is compacted: the latest record of each key is kept indefinitely.
     Newest,
     /// Records are deleted after this time.
@@ -214,7 +214,7 @@ pub struct OffsetChange {
 
 /// A source's answer to an [`OffsetChange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum OffsetVerdict {
+pub enum OffsetDecision {
     /// The worker stores this offset. The source may have added fields to the requested one.
     Accepted(Option<SourceOffset>),
     /// The change is rejected, and the stored offset stays as it is.
@@ -337,7 +337,7 @@ pub trait SourceConnector: Send + Sync {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError>;
+    ) -> Result<OffsetDecision, ConnectorError>;
 
     /// Checks a change whose request neither allows nor forbids skipping, as Kafka Connect's own
     /// requests do. The default forbids it.
@@ -348,7 +348,7 @@ pub trait SourceConnector: Send + Sync {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         self.check_offset_change(config, change).await
     }
 
@@ -438,7 +438,7 @@ pub trait SourceConnector: Send + Sync {
     async fn order(
         &self,
         _config: &Config,
-        _order: &Order,
+        _order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
         Ok(None)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The outcome of translating one property.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Fate {
+pub enum PropertyOutcome {
     /// The property has an equivalent, under the same or another name.
     Mapped,
     /// The property is carried over, but its behaviour differs.
@@ -15,7 +15,7 @@ pub enum Fate {
     Manual,
 }
 
-impl Fate {
+impl PropertyOutcome {
     /// Returns the name used in reports.
     pub const fn text(self) -> &'static str {
         match self {
@@ -33,7 +33,7 @@ pub struct Translated {
     /// Name of the original property. An unset property is listed if its default matters.
     pub key: String,
     /// The outcome for this property.
-    pub fate: Fate,
+    pub fate: PropertyOutcome,
     /// The replacement, the reason that there is none, or the action to take. Never quotes a value.
     pub note: String,
 }
@@ -54,13 +54,13 @@ impl Translation {
     }
 
     /// Records the outcome for an original property, replacing any earlier report line for it.
-    pub fn tell(&mut self, key: &str, fate: Fate, note: impl Into<String>) {
+    pub fn tell(&mut self, key: &str, fate: PropertyOutcome, note: impl Into<String>) {
         self.report.retain(|line| line.key != key);
         self.report.push(Translated { key: key.to_owned(), fate, note: note.into() });
     }
 
     /// Returns the report lines with this outcome.
-    pub fn with(&self, fate: Fate) -> impl Iterator<Item = &Translated> {
+    pub fn with(&self, fate: PropertyOutcome) -> impl Iterator<Item = &Translated> {
         self.report.iter().filter(move |line| line.fate == fate)
     }
 }

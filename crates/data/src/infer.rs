@@ -15,7 +15,7 @@ const DEEPEST: usize = 64;
 /// Maximum average number of times that each character may be scanned. Text that turns out not to
 /// be a list or map is parsed again, with its contents, so without a limit the time would double
 /// with each level.
-const LOOKS: usize = 64;
+const MAX_READS_PER_CHAR: usize = 64;
 
 /// Parses a text into a value with an inferred schema. The text `null` yields null without a
 /// schema.
@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> SchemaAndValue {
     if text.is_empty() {
         return a_text(text);
     }
-    let looks = text.len().saturating_mul(LOOKS).saturating_add(1024);
+    let looks = text.len().saturating_mul(MAX_READS_PER_CHAR).saturating_add(1024);
     let mut parser = Parser { text, at: 0, depth: 0, looks };
     match parser.value(false) {
         Ok(value) if parser.looks > 0 => value,
@@ -36,9 +36,9 @@ fn a_text(text: &str) -> SchemaAndValue {
 }
 
 /// The error for a text that does not match the attempted syntax.
-struct NotThis;
+struct NoMatch;
 
-type Parsed = Result<SchemaAndValue, NotThis>;
+type Parsed = Result<SchemaAndValue, NoMatch>;
 
 struct Parser<'a> {
     text: &'a str,
@@ -125,10 +125,10 @@ impl<'a> Parser<'a> {
 
     fn value(&mut self, embedded: bool) -> Parsed {
         if self.looks == 0 {
-            return Err(NotThis);
+            return Err(NoMatch);
         }
         if !self.has_next() {
-            return if embedded { Err(NotThis) } else { Ok(SchemaAndValue::default()) };
+            return if embedded { Err(NoMatch) } else { Ok(SchemaAndValue::default()) };
         }
         if embedded && self.pass("\"") {
             return Ok(self.quoted());
@@ -186,7 +186,7 @@ impl<'a> Parser<'a> {
                 return Ok(SchemaAndValue::of(Type::Array(schema), Value::array(items)));
             }
             if self.pass(",") {
-                return Err(NotThis);
+                return Err(NoMatch);
             }
             let item = self.value(true)?;
             common.see(&item);
@@ -195,10 +195,10 @@ impl<'a> Parser<'a> {
             if self.pass("]") {
                 self.at = behind;
             } else if !self.pass(",") {
-                return Err(NotThis);
+                return Err(NoMatch);
             }
         }
-        Err(NotThis)
+        Err(NoMatch)
     }
 
     fn map(&mut self) -> Parsed {
@@ -217,11 +217,11 @@ impl<'a> Parser<'a> {
                 ));
             }
             if self.pass(",") {
-                return Err(NotThis);
+                return Err(NoMatch);
             }
             let key = self.value(true)?;
             if key.value.is_null() || !self.pass(":") {
-                return Err(NotThis);
+                return Err(NoMatch);
             }
             let value = self.value(true)?;
             self.pass(",");
@@ -229,7 +229,7 @@ impl<'a> Parser<'a> {
             values.see(&value);
             entries.insert(key.value, value.value);
         }
-        Err(NotThis)
+        Err(NoMatch)
     }
 
     fn scalar(&mut self, embedded: bool) -> Parsed {
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
         {
             return Ok(number);
         }
-        if embedded { Err(NotThis) } else { Ok(a_text(self.text)) }
+        if embedded { Err(NoMatch) } else { Ok(a_text(self.text)) }
     }
 }
 
@@ -353,12 +353,12 @@ const fn width(kind: &Type) -> Option<u8> {
 }
 
 /// Converts an item to the common schema, which does not allow null.
-fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NotThis> {
+fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NoMatch> {
     let Some(schema) = schema else { return Ok(value) };
     if value.is_null() {
-        return Err(NotThis);
+        return Err(NoMatch);
     }
-    convert(schema.kind(), value).map_err(|_| NotThis)
+    convert(schema.kind(), value).map_err(|_| NoMatch)
 }
 
 fn convert(kind: &Type, value: Value) -> Result<Value, DataError> {

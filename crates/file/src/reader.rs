@@ -18,7 +18,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// The file that a source reads, and its batch and line limits.
 #[derive(Clone, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct FileReadSettings {
     pub(crate) path: PathBuf,
     pub(crate) allowed: AllowedPaths,
     /// Maximum number of lines in one batch.
@@ -53,7 +53,7 @@ pub(crate) fn begins_line(path: &Path, allowed: &AllowedPaths, position: u64) ->
 /// An open source file that yields batches of lines and detects truncation and replacement.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    bounds: Bounds,
+    bounds: FileReadSettings,
     file: File,
     /// Byte position at which the next line begins.
     position: u64,
@@ -67,7 +67,10 @@ impl Reader {
     /// # Errors
     /// Fails if the path is not allowed, the file cannot be opened, or the file is shorter than
     /// `position`.
-    pub(crate) fn open(bounds: Bounds, position: u64) -> Result<Option<Self>, ConnectorError> {
+    pub(crate) fn open(
+        bounds: FileReadSettings,
+        position: u64,
+    ) -> Result<Option<Self>, ConnectorError> {
         let path = &bounds.path;
         let failed = |error: &std::io::Error| error::failed(path, "read", error);
         let mut file = match bounds.allowed.open(path, OpenOptions::new().read(true)) {
@@ -111,7 +114,7 @@ impl Reader {
     }
 
     fn next_line(&mut self) -> Result<Option<Line>, ConnectorError> {
-        let Bounds { path, longest, longest_key, .. } = &self.bounds;
+        let FileReadSettings { path, longest, longest_key, .. } = &self.bounds;
         let begin = self.position;
         let unfinished = self.lines.unfinished();
         let Some((line, taken)) = self.lines.peek() else {
@@ -185,7 +188,7 @@ mod tests {
             let allowed = AllowedPaths::new("the.setting", [self.dir.path().to_owned()]);
             let (batch, longest, longest_key) = (3, 10, "line.max.bytes");
             Reader::open(
-                Bounds { path: self.path(), allowed, batch, longest, longest_key },
+                FileReadSettings { path: self.path(), allowed, batch, longest, longest_key },
                 position,
             )
         }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind, ExactlyOnce, Importance,
-    KeyType, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, Problem, RecordForm, Repeats,
-    Routing, SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
+    KeyType, MovePlan, MoveTarget, OffsetChange, OffsetDecision, Problem, RecordForm,
+    RedeliveryCount, Routing, SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
-use crate::reader::{Bounds, begins_line};
+use crate::reader::{FileReadSettings, begins_line};
 use crate::source_task::FileSourceTask;
 use crate::{error, move_plan};
 
@@ -176,10 +176,10 @@ impl SourceConnector for FileSourceConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
-        let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
+    ) -> Result<OffsetDecision, ConnectorError> {
+        let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
         let refused = |what: String, remedy: &str| {
-            Ok(OffsetVerdict::Refused { what, remedy: remedy.to_owned() })
+            Ok(OffsetDecision::Refused { what, remedy: remedy.to_owned() })
         };
         let right = "specify {\"position\": BYTES}";
         if let Some(stray) = wanted.stray_field(&[POSITION], change.current.as_ref()) {
@@ -216,7 +216,7 @@ impl SourceConnector for FileSourceConnector {
                 ),
                 "to skip these lines, pass --allow-skip (REST: ?allowSkip=true)",
             ),
-            _ => Ok(OffsetVerdict::Accepted(Some(wanted.clone()))),
+            _ => Ok(OffsetDecision::Accepted(Some(wanted.clone()))),
         }
     }
 
@@ -257,7 +257,7 @@ impl SourceConnector for FileSourceConnector {
             let lines =
                 |bytes| move_plan::lines(config.text(FILE).into(), self.allowed.clone(), bytes);
             (plan.again, plan.skipped) =
-                (Repeats::Counted(lines(to..from).await), lines(from..to).await);
+                (RedeliveryCount::Counted(lines(to..from).await), lines(from..to).await);
         }
         "while the file is not truncated or replaced".clone_into(&mut plan.undo);
         Ok(plan)
@@ -269,7 +269,7 @@ impl SourceConnector for FileSourceConnector {
         let path = PathBuf::from(file);
         self.allowed.resolve(&path).map_err(|error| error::failed(&path, "read", &error))?;
         let size = |key| usize::try_from(config.int(key)).unwrap_or(1);
-        let bounds = Bounds {
+        let bounds = FileReadSettings {
             path,
             allowed: self.allowed.clone(),
             batch: size(BATCH),
@@ -334,12 +334,12 @@ mod tests {
             connector.check_offset_change(&config, &change).await.unwrap()
         };
         let accepted = async |wanted, allow_skip| {
-            matches!(asked(wanted, allow_skip).await, OffsetVerdict::Accepted(_))
+            matches!(asked(wanted, allow_skip).await, OffsetDecision::Accepted(_))
         };
         assert!(accepted(0, false).await && accepted(4, false).await);
         assert!(!accepted(5, false).await && accepted(5, true).await);
         assert!(accepted(8, true).await && !accepted(9, true).await);
-        let OffsetVerdict::Refused { remedy, .. } = asked(5, false).await else {
+        let OffsetDecision::Refused { remedy, .. } = asked(5, false).await else {
             panic!("it skips")
         };
         assert!(remedy.contains("--allow-skip") && remedy.contains("?allowSkip=true"), "{remedy}");
@@ -354,7 +354,7 @@ mod tests {
                 OffsetChange { current: None, wanted: Some(offset_of(wanted)), allow_skip: false };
             connector.check_offset_change(&config, &change).await.unwrap()
         };
-        let accepted = async |wanted| matches!(asked(wanted).await, OffsetVerdict::Accepted(_));
+        let accepted = async |wanted| matches!(asked(wanted).await, OffsetDecision::Accepted(_));
         assert!(accepted(2).await, "there is no file yet");
         std::fs::write(dir.path().join("lines"), "ab\r\nc\rd\nrest").unwrap();
         for (position, begins) in
@@ -362,7 +362,7 @@ mod tests {
         {
             assert_eq!(accepted(position).await, begins, "{position}");
         }
-        let OffsetVerdict::Refused { what, .. } = asked(3).await else { panic!("it tears") };
+        let OffsetDecision::Refused { what, .. } = asked(3).await else { panic!("it tears") };
         assert!(what.starts_with("byte 3 of "), "{what}");
     }
 
@@ -374,7 +374,7 @@ mod tests {
             OffsetChange { current: Some(offset_of(4)), wanted: Some(wanted), allow_skip: true };
         let (connector, config) = (connector(&dir), config(&dir, &[]));
         let verdict = connector.check_offset_change(&config, &change).await;
-        let OffsetVerdict::Refused { what, .. } = verdict.unwrap() else { panic!("it is taken") };
+        let OffsetDecision::Refused { what, .. } = verdict.unwrap() else { panic!("it is taken") };
         assert!(what.starts_with("pos is not known"), "{what}");
     }
 }

@@ -9,7 +9,7 @@ use highwater_connector::{
     SourceTask, Start, TaskStore, Type, Value, ValueRecord,
 };
 
-use crate::reader::{Bounds, Line, Reader};
+use crate::reader::{FileReadSettings, Line, Reader};
 use crate::source::{offset_of, position_of};
 
 /// Time that a poll sleeps at the end of the file, or while the file does not exist.
@@ -17,9 +17,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// A byte position in the file.
 #[derive(Debug)]
-struct Place(u64);
+struct BytePosition(u64);
 
-impl Position for Place {
+impl Position for BytePosition {
     fn offset(&self) -> SourceOffset {
         offset_of(self.0)
     }
@@ -27,7 +27,7 @@ impl Position for Place {
 
 /// A source task that follows one file and emits each line as a record.
 pub(crate) struct FileSourceTask {
-    bounds: Bounds,
+    bounds: FileReadSettings,
     topic: Arc<str>,
     /// The schema of a line. All records share one instance, so that anything derived from it can
     /// be cached.
@@ -40,7 +40,7 @@ pub(crate) struct FileSourceTask {
 }
 
 impl FileSourceTask {
-    pub(crate) fn new(bounds: Bounds, topic: &str) -> Self {
+    pub(crate) fn new(bounds: FileReadSettings, topic: &str) -> Self {
         let schema = Schema::new(Type::String);
         Self { bounds, topic: topic.into(), schema, position: 0, reader: None, at_end: false }
     }
@@ -77,7 +77,7 @@ impl FileSourceTask {
             value: SchemaAndValue::of(self.schema.clone(), Value::String(line)),
             headers: Vec::new(),
             timestamp: now,
-            position: Arc::new(Place(position)),
+            position: Arc::new(BytePosition(position)),
             boundary: true,
         })
     }

@@ -12,7 +12,7 @@ use highwater_kafka::{
 use crate::error::{CliError, Exit};
 
 /// Timeout for reaching a cluster. It is short because a user is waiting.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The clients of one Kafka cluster. They connect on first use.
 pub(crate) struct Cluster {
@@ -23,8 +23,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(bootstrap: &Bootstrap) -> Self {
         let settings = ReaderSettings {
-            connect_timeout: PATIENCE,
-            retry_for: PATIENCE,
+            connect_timeout: CLUSTER_TIMEOUT,
+            retry_for: CLUSTER_TIMEOUT,
             ..ReaderSettings::default()
         };
         let reader = Reader::with_settings(bootstrap, settings);

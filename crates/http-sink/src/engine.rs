@@ -16,7 +16,7 @@ use crate::client::{Client, Request, Response};
 use crate::error;
 use crate::message::Message;
 use crate::queue::{Batch, Queue};
-use crate::response::Verdict;
+use crate::response::ResponseOutcome;
 
 /// The interval at which a waiting request checks whether it may be sent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -123,17 +123,17 @@ impl Engine {
         while let Some(part) = parts.pop() {
             let status = self.send(serial, &Request::new(part, settings.body)).await;
             match (settings.statuses.verdict(status.as_u16()), part) {
-                (Verdict::Delivered, _) => {
+                (ResponseOutcome::Delivered, _) => {
                     let mut state = self.state();
                     state.queue.complete(part);
                     state.delivered += part.len();
                     state.consecutive_rejections = 0;
                 }
-                (Verdict::Rejected, [message]) => {
+                (ResponseOutcome::Rejected, [message]) => {
                     self.reject(message, status).await?;
                     self.state().queue.complete(part);
                 }
-                (Verdict::Rejected, _) => {
+                (ResponseOutcome::Rejected, _) => {
                     let (first, second) = part.split_at(part.len() / 2);
                     parts.extend([second, first]);
                 }
@@ -151,7 +151,7 @@ impl Engine {
             self.wait(serial, due).await;
             let (cause, retry_after) = match self.client.post(request).await {
                 Ok(Response { status, retry_after }) => {
-                    if settings.statuses.verdict(status.as_u16()) != Verdict::Retry {
+                    if settings.statuses.verdict(status.as_u16()) != ResponseOutcome::Retry {
                         self.state().deliveries.entry(serial).and_modify(|it| it.failing = None);
                         return status;
                     }

@@ -10,7 +10,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// The consequence of a status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum ResponseOutcome {
     Delivered,
     /// The same request may succeed later.
     Retry,
@@ -47,12 +47,12 @@ pub(crate) struct StatusRules {
 }
 
 impl StatusRules {
-    pub(crate) fn verdict(&self, status: u16) -> Verdict {
+    pub(crate) fn verdict(&self, status: u16) -> ResponseOutcome {
         match status {
-            200..=299 => Verdict::Delivered,
-            _ if self.rejected.contains(status) => Verdict::Rejected,
-            _ if self.retried.contains(status) => Verdict::Retry,
-            _ => Verdict::Refused,
+            200..=299 => ResponseOutcome::Delivered,
+            _ if self.rejected.contains(status) => ResponseOutcome::Rejected,
+            _ if self.retried.contains(status) => ResponseOutcome::Retry,
+            _ => ResponseOutcome::Refused,
         }
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, Fact, LogRecord, Problem, SinkContext, SinkOffsets, SinkProgress, SinkRecord,
-    SinkTask, SinkTrouble, TopicPartition,
+    ConnectorError, Fact, LogRecord, Problem, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    SinkRecord, SinkTask, TopicPartition,
 };
 use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 use tokio::time::{Instant, sleep};
@@ -148,16 +148,16 @@ impl SinkTask for HttpTask {
         Some(SinkProgress { confirmed, unconfirmed, ..SinkProgress::default() })
     }
 
-    fn trouble(&self) -> Option<SinkTrouble> {
+    fn trouble(&self) -> Option<SinkFailure> {
         let state = self.engine.as_ref()?.state();
         // A delivery that ends normally removes itself first.
         let has_panicked = state.deliveries.values().any(|delivery| delivery.task.is_finished());
         if let Some(failure) = state.failure.clone().or_else(|| has_panicked.then(error::panicked))
         {
-            return Some(SinkTrouble::Failed(failure));
+            return Some(SinkFailure::Failed(failure));
         }
         let failing = self.failing(&state).filter(|_| !state.is_paused)?;
-        Some(SinkTrouble::Stalled(error::unavailable(failing)))
+        Some(SinkFailure::Stalled(error::unavailable(failing)))
     }
 
     fn set_paused(&mut self, paused: bool) {

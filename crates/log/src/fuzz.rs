@@ -40,7 +40,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
 
 /// A read-only file system in which every path opens the same file.
 #[derive(Clone, Debug)]
-struct Only(Arc<[u8]>);
+struct ReadOnlyFs(Arc<[u8]>);
 
 fn epochs(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
@@ -87,7 +87,9 @@ fn config(input: &[u8]) {
 }
 
 fn offsets(input: &[u8]) {
-    let Ok(Some(index)) = OffsetIndex::open(&Only(input.into()), Path::new("i"), 7) else { return };
+    let Ok(Some(index)) = OffsetIndex::open(&ReadOnlyFs(input.into()), Path::new("i"), 7) else {
+        return;
+    };
     let _ = index.last();
     for offset in [i64::MIN, 0, 7, 1_000, i64::MAX] {
         let _ = index.position_before(offset);
@@ -95,7 +97,9 @@ fn offsets(input: &[u8]) {
 }
 
 fn times(input: &[u8]) {
-    let Ok(Some(index)) = TimeIndex::open(&Only(input.into()), Path::new("t"), 7) else { return };
+    let Ok(Some(index)) = TimeIndex::open(&ReadOnlyFs(input.into()), Path::new("t"), 7) else {
+        return;
+    };
     let _ = index.last();
     for time in [i64::MIN, 0, 1_700_000_000_000, i64::MAX] {
         let _ = index.offset_before(time);
@@ -103,7 +107,7 @@ fn times(input: &[u8]) {
 }
 
 fn transactions(input: &[u8]) {
-    let fs = Only(input.into());
+    let fs = ReadOnlyFs(input.into());
     let Ok(index) = TransactionIndex::open(&fs, Path::new("a")) else { return };
     let _ = index.is_whole(0, 1_000);
     for (from, to) in [(i64::MIN, i64::MAX), (0, 1), (5, 500)] {
@@ -123,7 +127,7 @@ fn marker(input: &[u8]) {
 
 /// Checks that a segment scan only moves forward and terminates.
 fn segment(input: &[u8]) {
-    let file = Only(input.into());
+    let file = ReadOnlyFs(input.into());
     for depth in [Depth::Headers, Depth::Checksums] {
         let mut scan = Scan::new(Path::new("s"), &file, depth, 0, input.len() as u64);
         let mut least = 0;
@@ -143,7 +147,7 @@ fn name(input: &[u8]) {
     assert_eq!(path.to_str(), Some(text));
 }
 
-impl File for Only {
+impl File for ReadOnlyFs {
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
@@ -173,7 +177,7 @@ impl File for Only {
     }
 }
 
-impl FileSystem for Only {
+impl FileSystem for ReadOnlyFs {
     fn open(&self, _: &Path, _: OpenMode) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(self.clone()))
     }

@@ -11,7 +11,7 @@ use crate::{LogError, TopicConfig};
 
 /// The size and age of a segment, for retention decisions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Kept {
+struct SegmentStats {
     size: u64,
     /// Maximum timestamp in milliseconds, or -1 if no record has one.
     greatest: i64,
@@ -19,7 +19,7 @@ struct Kept {
 
 /// The segments that retention keeps although they exceed its time or size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Spare {
+pub(crate) enum RetentionExemption {
     /// Held and unarchived segments. This is the normal case.
     HeldAndUnarchived,
     /// Only held segments. Used when the log is full and the archive is failing.
@@ -37,7 +37,7 @@ impl Partition {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn retain(&self, spare: Spare, now_ms: i64) -> Result<usize, LogError> {
+    pub(crate) fn retain(&self, spare: RetentionExemption, now_ms: i64) -> Result<usize, LogError> {
         let config = self.config();
         if !config.cleanup.delete {
             return Ok(0);
@@ -68,9 +68,9 @@ impl Partition {
         if holds || positions.stable.offset < positions.log_end.offset {
             return false;
         }
-        let nothing = Kept { size: 0, greatest: -1 };
-        let kept = segments.iter().map(|segment| Kept::of(segment));
-        let kept: Vec<Kept> = kept.chain([nothing]).collect();
+        let nothing = SegmentStats { size: 0, greatest: -1 };
+        let kept = segments.iter().map(|segment| SegmentStats::of(segment));
+        let kept: Vec<SegmentStats> = kept.chain([nothing]).collect();
         expired(&kept, config, now_ms) == segments.len()
     }
 
@@ -78,18 +78,19 @@ impl Partition {
     fn going(
         &self,
         segments: &[Arc<Segment>],
-        spare: Spare,
+        spare: RetentionExemption,
         config: &TopicConfig,
         now_ms: i64,
     ) -> usize {
-        let kept: Vec<Kept> = segments.iter().map(|segment| Kept::of(segment)).collect();
+        let kept: Vec<SegmentStats> =
+            segments.iter().map(|segment| SegmentStats::of(segment)).collect();
         let expired = expired(&kept, config, now_ms);
         let held = || crate::topic::hold::held_from(config, now_ms, self.place.index);
         let bounds = match spare {
-            Spare::HeldAndUnarchived => [held(), self.archive_bound(config)],
-            Spare::Held => [held(), None],
-            Spare::Unarchived => [None, self.archive_bound(config)],
-            Spare::Nothing => [None; 2],
+            RetentionExemption::HeldAndUnarchived => [held(), self.archive_bound(config)],
+            RetentionExemption::Held => [held(), None],
+            RetentionExemption::Unarchived => [None, self.archive_bound(config)],
+            RetentionExemption::Nothing => [None; 2],
         };
         let Some(bound) = bounds.into_iter().flatten().min() else { return expired };
         // A segment ends where the next one begins.
@@ -98,7 +99,7 @@ impl Partition {
     }
 
     /// Returns the bytes that retention with `spare` would free by breaking the holds.
-    pub(crate) fn kept_by_holds(&self, spare: Spare, now_ms: i64) -> u64 {
+    pub(crate) fn kept_by_holds(&self, spare: RetentionExemption, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
             return 0;
@@ -106,8 +107,8 @@ impl Partition {
         let segments = self.segments.read().clone();
         let going = |spare| self.going(&segments, spare, &config, now_ms);
         let with_holds = match spare {
-            Spare::Unarchived => Spare::HeldAndUnarchived,
-            _ => Spare::Held,
+            RetentionExemption::Unarchived => RetentionExemption::HeldAndUnarchived,
+            _ => RetentionExemption::Held,
         };
         let kept = segments.get(going(with_holds)..going(spare)).unwrap_or_default();
         kept.iter().map(|segment| segment.segment_end().size).sum()
@@ -193,7 +194,11 @@ impl Partition {
 }
 
 /// Runs retention on `partitions` and returns the number of deleted segments.
-pub(crate) fn retained(partitions: &[Arc<Partition>], spare: Spare, now_ms: i64) -> usize {
+pub(crate) fn retained(
+    partitions: &[Arc<Partition>],
+    spare: RetentionExemption,
+    now_ms: i64,
+) -> usize {
     let retain = |partition: &Arc<Partition>| match partition
         .spend(Purpose::Cleanup, || partition.retain(spare, now_ms))
     {
@@ -206,7 +211,7 @@ pub(crate) fn retained(partitions: &[Arc<Partition>], spare: Spare, now_ms: i64)
     partitions.iter().map(retain).sum()
 }
 
-impl Kept {
+impl SegmentStats {
     fn of(segment: &Segment) -> Self {
         let segment_end = segment.segment_end();
         Self { size: segment_end.size, greatest: segment_end.greatest.timestamp }
@@ -215,7 +220,7 @@ impl Kept {
 
 /// Returns the number of oldest segments that exceed retention. The last of `segments` is active
 /// and never counts.
-fn expired(segments: &[Kept], config: &TopicConfig, now_ms: i64) -> usize {
+fn expired(segments: &[SegmentStats], config: &TopicConfig, now_ms: i64) -> usize {
     let closed = segments.get(..segments.len().saturating_sub(1)).unwrap_or_default();
     let by_time = config.retention_ms.map_or(0, |age| by_time(closed, now_ms.saturating_sub(age)));
     let total = segments.iter().map(|segment| segment.size).sum();
@@ -225,8 +230,8 @@ fn expired(segments: &[Kept], config: &TopicConfig, now_ms: i64) -> usize {
 
 /// Counts the leading segments older than `oldest`. A segment without timestamps expires with the
 /// next segment that has them.
-fn by_time(closed: &[Kept], oldest: i64) -> usize {
-    let over = |segment: &Kept| segment.greatest < oldest;
+fn by_time(closed: &[SegmentStats], oldest: i64) -> usize {
+    let over = |segment: &SegmentStats| segment.greatest < oldest;
     let run = closed.iter().take_while(|segment| over(segment)).count();
     let timed =
         closed.get(..run).unwrap_or_default().iter().rposition(|segment| segment.greatest >= 0);
@@ -234,9 +239,9 @@ fn by_time(closed: &[Kept], oldest: i64) -> usize {
 }
 
 /// Counts the leading segments that can be deleted while at least `most` bytes remain.
-fn by_size(closed: &[Kept], total: u64, most: u64) -> usize {
+fn by_size(closed: &[SegmentStats], total: u64, most: u64) -> usize {
     let mut over = total.saturating_sub(most);
-    let fits = |segment: &&Kept| {
+    let fits = |segment: &&SegmentStats| {
         let goes = segment.size <= over;
         over = over.saturating_sub(segment.size);
         goes
@@ -248,8 +253,8 @@ fn by_size(closed: &[Kept], total: u64, most: u64) -> usize {
 mod tests {
     use super::*;
 
-    fn segments(kept: &[(u64, i64)]) -> Vec<Kept> {
-        kept.iter().map(|&(size, greatest)| Kept { size, greatest }).collect()
+    fn segments(kept: &[(u64, i64)]) -> Vec<SegmentStats> {
+        kept.iter().map(|&(size, greatest)| SegmentStats { size, greatest }).collect()
     }
 
     fn config(retention_ms: Option<i64>, retention_bytes: Option<u64>) -> TopicConfig {

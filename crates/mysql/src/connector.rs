@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{
     Claim, Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange,
-    OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector, SourceOffset,
-    SourcePartition, SourceTask, Topics,
+    OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics, SourceConnector,
+    SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
 use crate::error::Result;
@@ -94,7 +94,7 @@ impl SourceConnector for MySqlConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict> {
+    ) -> Result<OffsetDecision> {
         preflight::check_offset_change(&Arc::new(Settings::new(config)?), change).await
     }
 
@@ -140,7 +140,7 @@ impl SourceConnector for MySqlConnector {
         }
     }
 
-    async fn order(&self, config: &Config, order: &Order) -> Result<Option<Outcome>> {
+    async fn order(&self, config: &Config, order: &OperatorAction) -> Result<Option<Outcome>> {
         request::order(&Settings::new(config)?, order).await
     }
 

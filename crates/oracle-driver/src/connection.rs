@@ -14,7 +14,7 @@ use crate::statement::{Bind, Statement};
 use crate::unwinding;
 
 /// Connect timeout for one address, after which the next address in the list is tried.
-const ACCEPT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A statement for a connection's thread to run.
 pub(crate) struct Request {
@@ -60,7 +60,7 @@ pub(crate) fn log_on(
 fn config(database: &DatabaseSettings) -> Result<Config, Error> {
     let config = Config::default()
         .set_credentials(&database.user, &database.password)
-        .set_transport_connect_timeout(Some(ACCEPT))
+        .set_transport_connect_timeout(Some(CONNECT_TIMEOUT))
         .set_wallet_password(&database.wallet_password)
         // A cached cursor would outlive a container switch or a cancelled read.
         .set_stmtcachesize(0)

@@ -17,16 +17,16 @@ use crate::failure::Failure;
 use crate::statement::Statement;
 
 /// Logon timeout, covering all addresses in a list.
-const LOGON: Duration = Duration::from_secs(45);
+const LOGON_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Timeout for queries on dynamic performance views.
-const GLANCE: Duration = Duration::from_secs(60);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rows per fetch for queries on views.
-const LISTED: u32 = 200;
+const VIEW_FETCH_ROWS: u32 = 200;
 
 /// Maximum number of connection threads per database, including hung ones.
-const MOST_THREADS: usize = 64;
+const MAX_THREADS: usize = 64;
 
 /// The settings and thread counter for opening links to one database.
 #[derive(Clone)]
@@ -60,9 +60,9 @@ impl Link {
     }
 
     fn log_on(login: &Login) -> Result<Self, SessionError> {
-        if Arc::strong_count(&login.threads) > MOST_THREADS {
+        if Arc::strong_count(&login.threads) > MAX_THREADS {
             return Err(lost(format!(
-                "{MOST_THREADS} connections are open or hung; restart the server to close them"
+                "{MAX_THREADS} connections are open or hung; restart the server to close them"
             )));
         }
         let ((requests, asked), (told, logon)) = (mpsc::channel(), mpsc::channel());
@@ -80,7 +80,7 @@ impl Link {
         };
         let thread = std::thread::Builder::new().name("oracle-link".to_owned());
         thread.spawn(serve).map_err(|error| lost(format!("cannot start a thread: {error}")))?;
-        let patience = LOGON.min(timeout);
+        let patience = LOGON_TIMEOUT.min(timeout);
         let release = logon.recv_timeout(patience).map_err(|_| lost(silence(patience)))??;
         Ok(Self { requests: Some(requests), release, timeout, end: None })
     }
@@ -131,7 +131,7 @@ impl Link {
         query: Statement,
         read: impl FnMut(&mut Cells) -> Result<T, SessionError>,
     ) -> Result<Vec<T>, SessionError> {
-        self.all(query, GLANCE.min(self.timeout), read)
+        self.all(query, VIEW_TIMEOUT.min(self.timeout), read)
     }
 
     /// Returns the single row of a query on a dynamic performance view.
@@ -173,7 +173,9 @@ impl Link {
             .to_owned();
         let named =
             |error: SessionError| SessionError { message: format!("{view}: {error}"), ..error };
-        self.run((query, Some(LISTED)), timeout, &mut take).map_err(as_lost).map_err(named)?;
+        self.run((query, Some(VIEW_FETCH_ROWS)), timeout, &mut take)
+            .map_err(as_lost)
+            .map_err(named)?;
         Ok(all)
     }
 

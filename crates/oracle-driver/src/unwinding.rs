@@ -9,10 +9,10 @@ use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
 use std::sync::Once;
 
-type LastWords = Box<dyn FnOnce(&str)>;
+type PanicReporter = Box<dyn FnOnce(&str)>;
 
 thread_local! {
-    static LAST_WORDS: RefCell<Option<LastWords>> = const { RefCell::new(None) };
+    static LAST_WORDS: RefCell<Option<PanicReporter>> = const { RefCell::new(None) };
 }
 
 /// Runs `work`. If it panics, `last_words` receives the message and this function never returns.

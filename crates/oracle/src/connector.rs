@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, Keeps, MovePlan,
-    MoveTarget, OffsetChange, OffsetVerdict, Order, Outcome, Problem, RecordForm, Routing,
-    SideTopic, SideTopics, SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
-    Writers, schema_topic,
+    Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, MovePlan,
+    MoveTarget, OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm,
+    Retention, Routing, SideTopic, SideTopics, SourceConnector, SourceOffset, SourcePartition,
+    SourceTask, Topics, Writers, schema_topic,
 };
 
 use crate::mining::MiningError;
@@ -20,7 +20,7 @@ use crate::settings::{
     INHERITED_CLASS, Settings, debezium, definition, fingerprint, own_topics, problems, routing,
 };
 use crate::task::OracleTask;
-use crate::{OracleError, Session, orders, reports};
+use crate::{OracleError, Session, operator_actions, reports};
 
 /// Accepted values of `connector.class`.
 const CLASSES: &[&str] =
@@ -31,7 +31,7 @@ const CONFIG: &str = "CONFIG_INVALID";
 
 /// Time limit of the doctor's checks. It is shorter than the worker's timeout, so that partial
 /// findings are still shown.
-const EXAMINATION: Duration = Duration::from_secs(8);
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Source connector that captures changes from Oracle databases with LogMiner.
 pub struct OracleConnector {
@@ -56,9 +56,9 @@ impl OracleConnector {
         config: &Config,
         change: &OffsetChange,
         may_advance: bool,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         if change.wanted.is_none() {
-            return Ok(OffsetVerdict::Accepted(None));
+            return Ok(OffsetDecision::Accepted(None));
         }
         let (settings, change) = (checked(config)?, change.clone());
         let sessions = Arc::clone(&self.sessions);
@@ -67,7 +67,7 @@ impl OracleConnector {
                 check_move(session, &settings.mining, &change, may_advance)
             };
             let (_, verdict) = session_factory::ask(&*sessions, &settings, check)?;
-            if let OffsetVerdict::Accepted(Some(offset)) = &verdict
+            if let OffsetDecision::Accepted(Some(offset)) = &verdict
                 && let Ok(moved) = Position::read(offset)
                 && let Some(from) = moved.base.skipped_from
             {
@@ -109,7 +109,7 @@ impl SourceConnector for OracleConnector {
                 options.heartbeat.map(|it| it.0).into_iter().chain(options.notification_topic);
             side.extend(names.map(|name| SideTopic {
                 name: name.to_string(),
-                keeps: Keeps::For(Duration::from_secs(86_400)),
+                keeps: Retention::For(Duration::from_secs(86_400)),
                 writers: Writers::Connector,
             }));
         }
@@ -143,7 +143,7 @@ impl SourceConnector for OracleConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         self.check_move(config, change, change.allow_skip).await
     }
 
@@ -153,7 +153,7 @@ impl SourceConnector for OracleConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         self.check_move(config, change, true).await
     }
 
@@ -162,7 +162,7 @@ impl SourceConnector for OracleConnector {
     }
 
     fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
-        orders::move_plan::compare(left, right)
+        operator_actions::move_plan::compare(left, right)
     }
 
     async fn plan_move(
@@ -173,8 +173,9 @@ impl SourceConnector for OracleConnector {
     ) -> Result<MovePlan, ConnectorError> {
         let (settings, current, target) = (checked(config)?, current.cloned(), target.clone());
         let sessions = Arc::clone(&self.sessions);
-        let plan =
-            move || orders::move_plan::plan(&*sessions, &settings, current.as_ref(), &target);
+        let plan = move || {
+            operator_actions::move_plan::plan(&*sessions, &settings, current.as_ref(), &target)
+        };
         session_factory::aside(plan).await
     }
 
@@ -186,7 +187,7 @@ impl SourceConnector for OracleConnector {
         let (settings, stored) = (checked(config)?, offset.map(Position::read).transpose()?);
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
-            let found = sessions.examine(&settings, stored.as_ref(), EXAMINATION);
+            let found = sessions.examine(&settings, stored.as_ref(), DOCTOR_TIMEOUT);
             let mut found = found.map_err(|error| OracleError::from(MiningError::from(error)))?;
             if stored.is_none() && settings.mining.start_scn.is_some() {
                 let error = session_factory::try_first_start(&*sessions, &settings).err();
@@ -214,11 +215,12 @@ impl SourceConnector for OracleConnector {
     async fn order(
         &self,
         config: &Config,
-        order: &Order,
+        order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
         let (settings, order) = (checked(config)?, order.clone());
         let sessions = Arc::clone(&self.sessions);
-        session_factory::aside(move || orders::outcome(&*sessions, &settings, &order)).await
+        session_factory::aside(move || operator_actions::outcome(&*sessions, &settings, &order))
+            .await
     }
 
     /// Returns true: `cdc.on.decode.error` sets the policy, and `cdc.dlq.topic` holds the dead

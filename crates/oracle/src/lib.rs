@@ -28,7 +28,7 @@ mod error;
 pub mod fuzz;
 pub mod mining;
 mod model;
-mod orders;
+mod operator_actions;
 pub mod position;
 mod reports;
 pub mod schema;

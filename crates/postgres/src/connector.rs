@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, MovePlan, MoveTarget,
-    OffsetChange, OffsetVerdict, Order, Outcome, Problem, RecordForm, SideTopics, SourceConnector,
-    SourceOffset, SourcePartition, SourceTask, Topics,
+    OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics,
+    SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
 use crate::catalog::Catalog;
@@ -104,16 +104,16 @@ impl SourceConnector for PostgresConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         if change.wanted.is_none() {
-            return Ok(OffsetVerdict::Accepted(None));
+            return Ok(OffsetDecision::Accepted(None));
         }
         let settings = Settings::new(config)?;
         let mut change = change.clone();
         if let Some(wanted) = change.wanted.as_ref().filter(|wanted| is_debeziums(wanted)) {
             if settings.modes.is_none() {
                 let ConnectorError { what, remedy, .. } = forms_unstated(wanted);
-                return Ok(OffsetVerdict::Refused { what, remedy });
+                return Ok(OffsetDecision::Refused { what, remedy });
             }
             // Debezium already delivered the changes between the slot and its own position.
             change.allow_skip |= change.current.is_none();
@@ -166,7 +166,7 @@ impl SourceConnector for PostgresConnector {
     async fn order(
         &self,
         config: &Config,
-        order: &Order,
+        order: &OperatorAction,
     ) -> Result<Option<Outcome>, ConnectorError> {
         request::order(&Settings::new(config)?, order).await
     }

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 
 use highwater_connector::{
-    ConnectorError, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, RecordCount, Redelivery,
-    RedeliveryFilter, Repeats, SourceOffset,
+    ConnectorError, MovePlan, MoveTarget, OffsetChange, OffsetDecision, RecordCount, Redelivery,
+    RedeliveryCount, RedeliveryFilter, SourceOffset,
 };
 
 use crate::checks::offset_edit;
@@ -81,7 +81,7 @@ pub(crate) async fn plan(
     moved(offset_edit::judge(&change, &settings.slot, slot.as_ref(), &server), stored.as_ref())
 }
 
-fn moved(verdict: OffsetVerdict, from: Option<&StoredOffset>) -> Result<MovePlan, ConnectorError> {
+fn moved(verdict: OffsetDecision, from: Option<&StoredOffset>) -> Result<MovePlan, ConnectorError> {
     let mut plan = MovePlan::new(verdict.accepted()?);
     let Some(to) = plan.offset.as_ref().and_then(positioned) else { return Ok(plan) };
     match from.map(|from| to.lsn.0.saturating_sub(from.lsn.0)) {
@@ -94,7 +94,7 @@ fn moved(verdict: OffsetVerdict, from: Option<&StoredOffset>) -> Result<MovePlan
         }
         None => {}
     }
-    plan.again = Repeats::InLog(redelivery(&to));
+    plan.again = RedeliveryCount::InLog(redelivery(&to));
     "until the connector is resumed, because PostgreSQL never sends changes from before the slot's \
      confirmed position"
         .clone_into(&mut plan.undo);

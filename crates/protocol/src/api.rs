@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::BytesMut;
 
 use crate::DecodeError;
-use crate::apart::Gap;
+use crate::external_records::Gap;
 use crate::message::{Message, Request};
 use crate::messages::*;
 use crate::reader::Reader;

@@ -31,10 +31,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod apart;
 mod api;
 mod error;
 mod error_code;
+mod external_records;
 pub mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -52,10 +52,10 @@ mod topic_partition;
 mod wire;
 mod writer;
 
-pub use apart::{Gap, Records};
 pub use api::ApiKey;
 pub use error::DecodeError;
 pub use error_code::ErrorCode;
+pub use external_records::{Gap, Records};
 pub use header::{RequestHeader, ResponseHeader};
 pub use message::{Message, Request};
 pub use messages::*;

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::apart::Gap;
+use crate::external_records::Gap;
 use crate::reader::Reader;
 use crate::{ApiKey, DecodeError};
 

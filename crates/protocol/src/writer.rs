@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::apart::Gap;
+use crate::external_records::Gap;
 use crate::wire::Wire;
 
 /// A tagged field that is to be written.

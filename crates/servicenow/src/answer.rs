@@ -19,10 +19,10 @@ use crate::transport::Unanswered;
 const EXCERPT: usize = 500;
 
 /// Upper limit for a `Retry-After` delay.
-const LONGEST_PARK: Duration = Duration::from_secs(86_400);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(86_400);
 
 /// Word prefixes in a 409 message that indicate a transient conflict.
-const PASSING: [&str; 8] = [
+const TRANSIENT_WORDS: [&str; 8] = [
     " try again",
     " temporar",
     " busy",
@@ -189,7 +189,7 @@ pub(crate) fn judge(
     Err(match status {
         429 if retry_after(headers).is_some() => Fault::Parked,
         425 | 429 => Fault::NotDone(why),
-        409 if PASSING.iter().any(|word| lower.contains(word)) => Fault::NotDone(why),
+        409 if TRANSIENT_WORDS.iter().any(|word| lower.contains(word)) => Fault::NotDone(why),
         200 if has_no_rows => Fault::Cancelled(why),
         200 if is_object => Fault::Overlong(why),
         _ if CANCELLED.iter().any(|words| lower.contains(words)) => Fault::Cancelled(why),
@@ -237,7 +237,7 @@ pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => date(headers, "retry-after")?.duration_since(date(headers, "date")?).ok()?,
     };
-    Some(wait.clamp(Duration::from_secs(1), LONGEST_PARK))
+    Some(wait.clamp(Duration::from_secs(1), MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub(crate) struct Client {
 }
 
 /// Permission to send one request, under both the instance's and the client's concurrency limits.
-pub(crate) struct Turn {
+pub(crate) struct RequestPermit {
     _of_instance: Permit,
     _own: Option<OwnedSemaphorePermit>,
 }
@@ -129,17 +129,17 @@ impl Client {
         self.ask_in(&self.turn().await, call).await
     }
 
-    pub(crate) async fn turn(&self) -> Turn {
+    pub(crate) async fn turn(&self) -> RequestPermit {
         // The semaphore is never closed.
         let _own = Arc::clone(&self.at_once).acquire_owned().await.ok();
         let _of_instance = self.gate.enter(self.connection.permits).await;
         self.unparked().await;
-        Turn { _of_instance, _own }
+        RequestPermit { _of_instance, _own }
     }
 
     /// Makes one attempt with a permit that the caller holds. A 401 is retried once if a token may
     /// have been revoked, or if the credentials worked before.
-    pub(crate) async fn ask_in(&self, _: &Turn, call: &Call) -> Result<Answer, Fault> {
+    pub(crate) async fn ask_in(&self, _: &RequestPermit, call: &Call) -> Result<Answer, Fault> {
         let has_token = matches!(self.connection.login.scheme, Scheme::OAuth(_));
         let mut refused = None;
         loop {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Fate, Translation};
+use highwater_connector::{PropertyOutcome, Translation};
 
 use crate::clock::Second;
 
@@ -72,7 +72,7 @@ pub fn translate(
     }
     for (key, value) in &rest {
         if let Err(task) = new.take(key, value) {
-            new.0.tell(key, Fate::Manual, task);
+            new.0.tell(key, PropertyOutcome::Manual, task);
         }
     }
     if !is_sink {
@@ -138,7 +138,7 @@ impl Translator {
             }
             _ if is_below(KEPT, key) => self.set(key, value),
             _ if is_below(DROPPED, key) || value.is_empty() => {
-                self.0.tell(key, Fate::Dropped, NOT_NEEDED)
+                self.0.tell(key, PropertyOutcome::Dropped, NOT_NEEDED)
             }
             _ if key.contains("ssl.") => {
                 return Err("convert the store to PEM, and set snow.tls.*");
@@ -166,7 +166,7 @@ impl Translator {
                 &time(value).ok_or("is not a valid time; set start.timestamp")?.to_string(),
             ),
             "count.records" | "suppress.pagination.header" | "request.parameters.separator" => {
-                self.0.tell(&format!("table{index}.{key}"), Fate::Dropped, NOT_NEEDED);
+                self.0.tell(&format!("table{index}.{key}"), PropertyOutcome::Dropped, NOT_NEEDED);
             }
             "pagination.query" | "pagination.query.field" => {
                 return Err(

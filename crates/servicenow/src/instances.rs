@@ -20,7 +20,7 @@ type Shared<K, V> = Arc<Mutex<HashMap<K, V>>>;
 /// Clones share the state.
 #[derive(Clone)]
 pub struct Instances {
-    way: Way,
+    way: TransportKind,
     /// Request limiters, by host and port.
     gates: Shared<String, Arc<Gate>>,
     /// Login states, by the digest of their credentials.
@@ -33,7 +33,7 @@ pub struct Instances {
 }
 
 #[derive(Clone)]
-enum Way {
+enum TransportKind {
     Http(AllowedPaths),
     Given(Arc<dyn Transport>),
 }
@@ -42,16 +42,16 @@ impl Instances {
     /// Creates the state for instances reached over HTTP. Certificate files must be inside the
     /// `allowed` folders.
     pub fn new(allowed: AllowedPaths) -> Self {
-        Self::by(Way::Http(allowed))
+        Self::by(TransportKind::Http(allowed))
     }
 
     /// Creates the state for instances reached through a custom transport, such as a simulator.
     /// Backoff has no random jitter, so that runs are reproducible.
     pub fn over(transport: Arc<dyn Transport>) -> Self {
-        Self::by(Way::Given(transport))
+        Self::by(TransportKind::Given(transport))
     }
 
-    fn by(way: Way) -> Self {
+    fn by(way: TransportKind) -> Self {
         let (gates, accounts, warnings, unsettled) = Default::default();
         Self { way, gates, accounts, warnings, unsettled }
     }
@@ -60,8 +60,8 @@ impl Instances {
     pub(crate) fn client(&self, config: &Config, at_once: usize) -> Result<Arc<Client>, Problem> {
         let mut connection = Connection::read(config)?;
         let transport = match &self.way {
-            Way::Http(allowed) => Arc::new(Http::new(config, allowed)?),
-            Way::Given(transport) => {
+            TransportKind::Http(allowed) => Arc::new(Http::new(config, allowed)?),
+            TransportKind::Given(transport) => {
                 connection.retries.jitter = || 0.5;
                 Arc::clone(transport)
             }

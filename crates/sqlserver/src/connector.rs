@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange, OffsetVerdict,
-    Order, Outcome, Position as _, Problem, RecordForm, SideTopics, SourceConnector, SourceOffset,
-    SourcePartition, SourceTask, Topics,
+    Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange, OffsetDecision,
+    OperatorAction, Outcome, Position as _, Problem, RecordForm, SideTopics, SourceConnector,
+    SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
 use crate::error::Result;
@@ -132,7 +132,7 @@ impl SourceConnector for SqlServerConnector {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict> {
+    ) -> Result<OffsetDecision> {
         move_plan::check(&for_operator(config)?, change).await
     }
 
@@ -174,7 +174,7 @@ impl SourceConnector for SqlServerConnector {
         }
     }
 
-    async fn order(&self, config: &Config, order: &Order) -> Result<Option<Outcome>> {
+    async fn order(&self, config: &Config, order: &OperatorAction) -> Result<Option<Outcome>> {
         request::order(&for_operator(config)?, order).await
     }
 

@@ -86,7 +86,7 @@ impl Streams {
 
     /// Returns the routes under `/services/v2/stream…` and `/highwater/v1/streams…`. The caller
     /// must check browser origins (rule A3) and authenticate requests. A request carries its user's
-    /// [`highwater_access::Pass`] as an extension; a request without one needs no grant.
+    /// [`highwater_access::Session`] as an extension; a request without one needs no grant.
     pub fn router(&self) -> Router {
         rest::router(self.service.clone())
     }

@@ -26,7 +26,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
 /// Timeout for any step. Exceeding it means that something hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const TRAIL: &str = "shop";
 
 /// Broker, log and streams of one data directory.
@@ -109,7 +109,7 @@ impl Server {
         for id in ids {
             writer.send(row(id, "")).await.unwrap();
         }
-        tokio::time::timeout(PATIENCE, writer.commit()).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, writer.commit()).await.unwrap().unwrap();
     }
 
     async fn request(&self, method: &str, name: &str, query: &str, body: &str) -> (u16, Value) {
@@ -201,7 +201,7 @@ impl Client {
                     return Ok(record);
                 }
             }
-            match tokio::time::timeout(PATIENCE, self.socket.next()).await.unwrap() {
+            match tokio::time::timeout(TIMEOUT, self.socket.next()).await.unwrap() {
                 Some(Ok(Message::Text(text))) => {
                     self.waiting = serde_json::from_str(&text).unwrap();
                     self.waiting.reverse();
@@ -398,7 +398,7 @@ async fn a_heartbeat_names_the_transaction_that_holds_records_back() {
     let mut server = Server::start().await;
     server.write([1]).await;
     let transactions =
-        Some(TransactionSettings { id: "slow-writer".to_owned(), timeout: 2 * PATIENCE });
+        Some(TransactionSettings { id: "slow-writer".to_owned(), timeout: 2 * TIMEOUT });
     let settings =
         WriterSettings { transactions, ..WriterSettings::new(&server.listen.to_string()) };
     let mut writer = highwater_kafka::writer(&settings).unwrap();
@@ -407,7 +407,7 @@ async fn a_heartbeat_names_the_transaction_that_holds_records_back() {
     let mut client = server.connect("?begin=now&heartbeat=1").await;
     let mut until = async |wanted: fn(&Value) -> bool| {
         let reading = async { while !wanted(&client.next().await.unwrap()) {} };
-        tokio::time::timeout(PATIENCE, reading).await.unwrap();
+        tokio::time::timeout(TIMEOUT, reading).await.unwrap();
     };
     until(|it| it["held_by"]["transactional_id"] == "slow-writer" && it["held_back"] == "1").await;
     until(|it| matches!(it["held_by"]["seconds"].as_u64(), Some(1..60))).await;

@@ -14,10 +14,10 @@ use crate::debezium::{
     partition_routing, timezone_converter,
 };
 use crate::options::{Problems, wrong};
-use crate::place::Place;
+use crate::record_part::RecordPart;
 use crate::transform::Transform;
 
-type Make = fn(Place, &Config) -> Result<Box<dyn Transform>, Problems>;
+type Make = fn(RecordPart, &Config) -> Result<Box<dyn Transform>, Problems>;
 
 /// A catalog entry for a transform: its simple name, whether it has `$Key` and `$Value` variants,
 /// its configuration keys and its constructor.
@@ -102,21 +102,21 @@ impl Kind {
 }
 
 /// Looks up a transform by its qualified or simple class name.
-fn find(class: &str) -> Option<(&'static Kind, Place)> {
+fn find(class: &str) -> Option<(&'static Kind, RecordPart)> {
     let (name, place) = match class.split_once('$') {
-        Some((name, "Key")) => (name, Some(Place::Key)),
-        Some((name, "Value")) => (name, Some(Place::Value)),
+        Some((name, "Key")) => (name, Some(RecordPart::Key)),
+        Some((name, "Value")) => (name, Some(RecordPart::Value)),
         Some(_) => return None,
         None => (class, None),
     };
     let kind = TRANSFORMS
         .iter()
         .find(|kind| kind.name == name.strip_prefix(kind.package).unwrap_or(name))?;
-    (kind.placed == place.is_some()).then_some((kind, place.unwrap_or(Place::Value)))
+    (kind.placed == place.is_some()).then_some((kind, place.unwrap_or(RecordPart::Value)))
 }
 
 /// Returns the simple name and the place of a transform's class.
-pub(crate) fn identify(class: &str) -> Option<(&'static str, Place)> {
+pub(crate) fn identify(class: &str) -> Option<(&'static str, RecordPart)> {
     find(class).map(|(kind, place)| (kind.name, place))
 }
 

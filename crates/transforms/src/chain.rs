@@ -8,9 +8,9 @@ use highwater_data::DataError;
 use crate::catalog::new_transform;
 use crate::effect::{Hiding, Observer, Profile, Shape, table_topics};
 use crate::options::{Problems, wrong};
-use crate::place::Place;
 use crate::predicate::Predicate;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::stray_keys::stray_keys;
 use crate::transform::{Applied, Transform};
 
@@ -209,8 +209,10 @@ impl Chain {
     /// Declares the keys and values that a sink's converters produce. See [`Self::mismatches`].
     pub fn expect_shapes(&mut self, mut key: Shape, mut value: Shape) {
         for Link { profile, mismatch, .. } in &mut self.links {
-            *mismatch = profile.mismatch(if profile.place == Place::Key { key } else { value });
-            (key, value) = (profile.reshape(Place::Key, key), profile.reshape(Place::Value, value));
+            *mismatch =
+                profile.mismatch(if profile.place == RecordPart::Key { key } else { value });
+            (key, value) =
+                (profile.reshape(RecordPart::Key, key), profile.reshape(RecordPart::Value, value));
         }
     }
 
@@ -270,7 +272,7 @@ impl Chain {
 
 /// Maximum number of transforms, and of predicates, per connector. Each may hold a compiled regular
 /// expression.
-const MOST: usize = 100;
+const MAX_CHAIN_ENTRIES: usize = 100;
 
 /// Returns the names listed under `key`, and any problems with the list.
 pub(crate) fn names(config: &BTreeMap<String, String>, key: &str) -> (Vec<String>, Problems) {
@@ -280,8 +282,8 @@ pub(crate) fn names(config: &BTreeMap<String, String>, key: &str) -> (Vec<String
     for name in listed.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         if names.iter().any(|before| before == name) {
             problems.extend(wrong(key, format!("lists {name:?} twice")));
-        } else if names.len() == MOST {
-            problems.extend(wrong(key, format!("has more than {MOST} entries")));
+        } else if names.len() == MAX_CHAIN_ENTRIES {
+            problems.extend(wrong(key, format!("has more than {MAX_CHAIN_ENTRIES} entries")));
             break;
         } else {
             names.push(name.to_owned());

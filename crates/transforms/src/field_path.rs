@@ -4,7 +4,7 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Field, Map, Schema, Struct, Value};
 
 use crate::options::{Problems, optional, wrong};
-use crate::place::{map_of, name, struct_of};
+use crate::record_part::{map_of, name, struct_of};
 
 const SYNTAX: &str = "field.syntax.version";
 

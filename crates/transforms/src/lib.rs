@@ -34,9 +34,9 @@ pub mod fuzz;
 mod number;
 mod options;
 mod pattern;
-mod place;
 mod predicate;
 mod record;
+mod record_part;
 mod rewrite;
 mod stray_keys;
 mod transform;
@@ -44,7 +44,12 @@ mod transform;
 pub use catalog::{TRANSFORMS, new_transform, transform_keys};
 pub use chain::{Chain, TransformError};
 pub use effect::Shape;
-pub use place::Place;
 pub use predicate::{PREDICATES, Predicate, predicate_keys};
 pub use record::Record;
+pub use record_part::RecordPart;
 pub use transform::{Applied, Transform};
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `RecordPart`")]
+pub type Place = RecordPart;

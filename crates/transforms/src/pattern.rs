@@ -3,7 +3,7 @@
 use regex::{Captures, Regex, RegexBuilder};
 
 /// Maximum size of a compiled expression, in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_COMPILED_BYTES: usize = 1 << 20;
 
 /// A regular expression, compiled both for matching a whole string and for finding the first match.
 #[derive(Clone, Debug)]
@@ -21,7 +21,8 @@ impl Pattern {
         if let Some(name) = beyond(pattern) {
             return Err(format!("uses {name}, which is not supported"));
         }
-        let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(LARGEST).build();
+        let build =
+            |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).build();
         match (build(&format!("\\A(?:{pattern})\\z")), build(pattern)) {
             (Ok(whole), Ok(part)) => Ok(Self { whole, part }),
             (_, Err(error)) | (Err(error), _) => {

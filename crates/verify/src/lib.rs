@@ -36,5 +36,10 @@ mod suspect;
 pub use catalog::Listed;
 pub use database::{Cause, Database, Engine, Error};
 pub use names::{TableName, TargetNames};
-pub use report::{Difference, TableReport, Verdict};
+pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{Options, compare};
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `DifferenceKind`")]
+pub type Verdict = DifferenceKind;

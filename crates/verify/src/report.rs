@@ -4,7 +4,7 @@ use crate::{Error, TableName};
 
 /// The way in which a key differs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Verdict {
+pub enum DifferenceKind {
     /// The target lacks the row.
     Missing,
     /// The source lacks the row, or the target has it several times.
@@ -15,7 +15,7 @@ pub enum Verdict {
     Unsettled,
 }
 
-impl Verdict {
+impl DifferenceKind {
     /// All verdicts, in the order of [`TableReport::counts`].
     pub const ALL: [Self; 4] = [Self::Missing, Self::Extra, Self::Different, Self::Unsettled];
 
@@ -29,7 +29,7 @@ impl Verdict {
 #[derive(Clone, Debug)]
 pub struct Difference {
     /// The kind of difference.
-    pub verdict: Verdict,
+    pub verdict: DifferenceKind,
     /// The names and values of the key's columns, or of the first columns if the table has no key.
     pub key: Vec<(String, Option<String>)>,
     /// The columns that differ.
@@ -53,7 +53,7 @@ pub struct TableReport {
     pub rows: u64,
     /// The number of keys that both sides sent because a checksum differed.
     pub fetched: u64,
-    /// The number of rows for each of [`Verdict::ALL`].
+    /// The number of rows for each of [`DifferenceKind::ALL`].
     pub counts: [u64; 4],
     /// The first keys that are not known to be equal.
     pub differences: Vec<Difference>,
@@ -82,7 +82,7 @@ impl TableReport {
 
     /// Returns true if a lasting difference was found.
     pub fn is_different(&self) -> bool {
-        let lasting = &self.counts[..Verdict::Unsettled as usize];
+        let lasting = &self.counts[..DifferenceKind::Unsettled as usize];
         self.is_missing || !self.missing_columns.is_empty() || lasting.iter().any(|it| *it > 0)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::Verdict;
+use crate::DifferenceKind;
 use crate::database::Fields;
 use crate::form::digest;
 
@@ -79,16 +79,16 @@ impl Suspect {
     }
 
     /// Returns the verdict, and the positions of the columns that have been wrong for the whole `window`.
-    pub(crate) fn verdict(&self, window: Duration, now: Instant) -> (Verdict, Vec<usize>) {
+    pub(crate) fn verdict(&self, window: Duration, now: Instant) -> (DifferenceKind, Vec<usize>) {
         let is_wrong =
             |at: &usize| self.wrong_since[*at].is_some_and(|since| since + window <= now);
         let wrong: Vec<usize> = (0..self.wrong_since.len()).filter(is_wrong).collect();
         let [source, target] = [0, 1].map(|side| self.rows[side].aspect(0));
         match wrong.first() {
-            None => (Verdict::Unsettled, Vec::new()),
-            Some(0) if source > target => (Verdict::Missing, Vec::new()),
-            Some(0) => (Verdict::Extra, Vec::new()),
-            Some(_) => (Verdict::Different, wrong.iter().map(|at| at - 1).collect()),
+            None => (DifferenceKind::Unsettled, Vec::new()),
+            Some(0) if source > target => (DifferenceKind::Missing, Vec::new()),
+            Some(0) => (DifferenceKind::Extra, Vec::new()),
+            Some(_) => (DifferenceKind::Different, wrong.iter().map(|at| at - 1).collect()),
         }
     }
 
@@ -104,7 +104,7 @@ mod tests {
 
     /// Simulates one observation of a key per second and returns the verdict. Each word of `looks`
     /// is `SOURCE/TARGET`, with a digit for each column.
-    fn outcome(looks: &str) -> Option<(Verdict, Vec<usize>)> {
+    fn outcome(looks: &str) -> Option<(DifferenceKind, Vec<usize>)> {
         let row = |text: &str| {
             let (mut row, cells) =
                 (Row::default(), text.bytes().map(u64::from).collect::<Vec<_>>());
@@ -131,15 +131,15 @@ mod tests {
     #[test]
     fn a_value_that_stays_wrong_is_a_difference() {
         for (looks, verdict, columns) in [
-            ("12/11 12/11 12/11", Verdict::Different, vec![1]),
-            ("12/ 13/ 14/", Verdict::Missing, vec![]),
-            ("/12 /12 /12", Verdict::Extra, vec![]),
+            ("12/11 12/11 12/11", DifferenceKind::Different, vec![1]),
+            ("12/ 13/ 14/", DifferenceKind::Missing, vec![]),
+            ("/12 /12 /12", DifferenceKind::Extra, vec![]),
             // The target has stopped.
-            ("12/11 13/11 14/11", Verdict::Different, vec![1]),
+            ("12/11 13/11 14/11", DifferenceKind::Different, vec![1]),
             // One column is wrong while the other follows with a lag.
-            ("12/91 14/93 16/95", Verdict::Different, vec![0]),
+            ("12/91 14/93 16/95", DifferenceKind::Different, vec![0]),
             // The row arrives with a wrong value.
-            ("12/ 12/19 12/19 12/19", Verdict::Different, vec![1]),
+            ("12/ 12/19 12/19 12/19", DifferenceKind::Different, vec![1]),
         ] {
             assert_eq!(outcome(looks), Some((verdict, columns)), "{looks}");
         }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_row_that_keeps_changing_is_neither_equal_nor_different() {
         for looks in ["12/11 14/13 16/15", "19/11 19/12 19/13", "12/ 12/ 12/19"] {
-            assert_eq!(outcome(looks), Some((Verdict::Unsettled, vec![])), "{looks}");
+            assert_eq!(outcome(looks), Some((DifferenceKind::Unsettled, vec![])), "{looks}");
         }
     }
 }

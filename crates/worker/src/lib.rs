@@ -60,7 +60,7 @@ mod telemetry;
 mod test_support;
 mod worker;
 
-pub use config::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, Fate};
+pub use config::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, OverrideHandling};
 pub use config::converter_keys::record_keys;
 pub use config::keys::worker_keys;
 pub use config::masking::is_suspect;
@@ -84,3 +84,8 @@ pub use worker::{Worker, WorkerError};
 
 /// The former name of [`ValidationPool`].
 pub type Checks = ValidationPool;
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `OverrideHandling`")]
+pub type Fate = OverrideHandling;

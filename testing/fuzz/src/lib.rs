@@ -6,8 +6,8 @@
 //! corpus is the directory of the same name under `corpus`. Inputs that once failed are added
 //! there.
 
-pub mod chance;
 pub mod corpus;
+pub mod mutator;
 pub mod trial;
 
 /// A fuzz target that accepts arbitrary bytes. A panic is a bug.

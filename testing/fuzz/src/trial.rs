@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::Entry;
-use crate::chance::Chance;
+use crate::mutator::Mutator;
 
 /// Time limit for a single input.
 const LONGEST: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ impl Trial {
     /// # Errors
     /// Fails in the same cases as [`run`](Self::run).
     pub fn mutate(&self, seed: u64, corpus: &[Vec<u8>], time: Duration) -> Result<u64, String> {
-        let mut chance = Chance::new(seed);
+        let mut chance = Mutator::new(seed);
         let until = Instant::now() + time;
         let mut runs = 0;
         while Instant::now() < until {

@@ -75,10 +75,10 @@ fn no_input_panics_or_exceeds_the_limits() {
 /// Determinism makes a failure reproducible from its seed.
 #[test]
 fn same_seed_gives_the_same_mutations() {
-    use highwater_fuzz::chance::Chance;
+    use highwater_fuzz::mutator::Mutator;
     let corpus = vec![b"a seed that is long enough".to_vec(), vec![0; 9]];
     let inputs = |seed| {
-        let mut chance = Chance::new(seed);
+        let mut chance = Mutator::new(seed);
         (0..100).map(|_| chance.mutated(&corpus)).collect::<Vec<_>>()
     };
     assert_eq!(inputs(1), inputs(1));

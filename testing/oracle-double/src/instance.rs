@@ -26,7 +26,7 @@ const ZONE: Offset = jiff::tz::offset(2);
 
 /// The state of a database apart from its redo. A test may change it at any time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Shape {
+pub struct InstanceState {
     /// True for a physical standby that is open read-only.
     pub is_standby: bool,
     /// A pluggable database that is closed, and therefore missing from the dictionary.
@@ -47,7 +47,7 @@ pub struct Shape {
 #[derive(Clone)]
 pub struct Instance {
     simulation: Simulation,
-    shape: Arc<Mutex<Shape>>,
+    shape: Arc<Mutex<InstanceState>>,
     /// See [`Self::heard`].
     heard: Arc<Mutex<BTreeMap<String, usize>>>,
 }
@@ -58,8 +58,8 @@ impl Instance {
         Self { simulation, shape: Arc::default(), heard: Arc::default() }
     }
 
-    /// Locks and returns the [`Shape`].
-    pub fn shape(&self) -> MutexGuard<'_, Shape> {
+    /// Locks and returns the [`InstanceState`].
+    pub fn shape(&self) -> MutexGuard<'_, InstanceState> {
         self.shape.lock()
     }
 

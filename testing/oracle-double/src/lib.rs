@@ -12,11 +12,11 @@
 //! ```
 //! use std::sync::Arc;
 //!
-//! use highwater_oracle_double::{Double, Instance, Listening};
+//! use highwater_oracle_double::{Double, Instance, ListenerConfig};
 //! use highwater_oracle_sim::{Simulation, SimulationSettings};
 //!
 //! let instance = Instance::new(Simulation::at(SimulationSettings::seeded(7), 500));
-//! let double = Double::start(Listening::default(), Arc::new(instance))?;
+//! let double = Double::start(ListenerConfig::default(), Arc::new(instance))?;
 //! println!("c##cdc/secret@127.0.0.1:{}/ORCL", double.port());
 //! # Ok::<(), std::io::Error>(())
 //! ```
@@ -25,8 +25,8 @@ mod instance;
 mod sql;
 mod tns;
 
-pub use instance::{Grants, Instance, Shape};
+pub use instance::{Grants, Instance, InstanceState};
 pub use tns::{
-    Backend, Column, ColumnType, Double, Fault, Listening, Ora, Profile, Reply, Rows, Statements,
-    Value,
+    Backend, Column, ColumnType, Double, Fault, ListenerConfig, Ora, Profile, Reply, Rows,
+    Statements, Value,
 };

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use highwater_oracle_double::{Double, Grants, Instance, Listening, Profile};
+use highwater_oracle_double::{Double, Grants, Instance, ListenerConfig, Profile};
 use highwater_oracle_sim::{Call, FolderDatabase, Moment, ora};
 
 const USAGE: &str = "oracle-double FOLDER PORT 19|23\n\
@@ -28,8 +28,12 @@ fn serve(arguments: &[String]) -> Result<std::convert::Infallible, Box<dyn Error
         _ => return Err(USAGE.into()),
     };
     let database = FolderDatabase::open(Path::new(folder))?;
-    let listening =
-        Listening { profile, port: port.parse()?, largest_packet: 8_192, ..Listening::default() };
+    let listening = ListenerConfig {
+        profile,
+        port: port.parse()?,
+        largest_packet: 8_192,
+        ..ListenerConfig::default()
+    };
     let (instance, script) =
         (Instance::new(database.simulation.clone()), Path::new(folder).join("grants.sql"));
     if script.exists() {

@@ -24,4 +24,4 @@ pub use datatype::column::{Column, ColumnType};
 pub use datatype::value::Value;
 pub use double::Double;
 pub use fault::Fault;
-pub use listening::{Listening, Profile};
+pub use listening::{ListenerConfig, Profile};

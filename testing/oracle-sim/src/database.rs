@@ -18,7 +18,7 @@ use crate::settings::SimulationSettings;
 use crate::storage::schema;
 use crate::storage::table::{StoredRow, Table};
 use crate::storage::undo::UndoSegments;
-use crate::truth::{Definition, Entry};
+use crate::truth::{CommitRecord, DdlStatement};
 
 /// Base of the initial log sequence numbers. The threads start slightly apart, so that their
 /// sequences overlap.
@@ -39,8 +39,8 @@ pub(crate) struct Database {
     pub(crate) threads: Vec<RedoLogs>,
     pub(crate) archive: Archive,
     /// The commits of each thread, in redo order.
-    pub(crate) books: Vec<Vec<Entry>>,
-    pub(crate) definitions: Vec<Definition>,
+    pub(crate) books: Vec<Vec<CommitRecord>>,
+    pub(crate) definitions: Vec<DdlStatement>,
     pub(crate) builds: Vec<Build>,
     /// The table that a DDL waits for.
     pub(crate) awaited: Option<usize>,

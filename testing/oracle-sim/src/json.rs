@@ -3,7 +3,7 @@
 use highwater_oracle::{TableName, Verb};
 use serde_json::{Value, json};
 
-use crate::truth::{CommittedChange, CommittedTransaction, Definition, RowImage};
+use crate::truth::{CommittedChange, CommittedTransaction, DdlStatement, RowImage};
 
 impl CommittedTransaction {
     /// Returns the transaction as JSON: thread, id, commit position and time, user, and changes.
@@ -38,7 +38,7 @@ impl CommittedChange {
     }
 }
 
-impl Definition {
+impl DdlStatement {
     /// Returns the DDL as JSON: its position, table and text, and the keys of the rows that it
     /// removed.
     pub fn to_json(&self) -> Value {

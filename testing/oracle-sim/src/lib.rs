@@ -48,5 +48,5 @@ pub use simulation::Simulation;
 pub use storage::flashback::PastRow;
 pub use storage::schema::CAPTURED_OWNER;
 pub use truth::{
-    CommittedChange, CommittedTransaction, Definition, OpenNow, RowImage, ThreadHistory,
+    CommittedChange, CommittedTransaction, DdlStatement, OpenNow, RowImage, ThreadHistory,
 };

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use highwater_oracle::{RedoThread, Scn, SessionError, TableName};
 use parking_lot::Mutex;
 
-use crate::activity::client::Done;
+use crate::activity::client::AppliedChange;
 use crate::database::Database;
 use crate::fault::{Call, FaultPlan, Faults, Moment};
 use crate::logminer::capture::SimSession;
 use crate::settings::SimulationSettings;
 use crate::storage::table::{StoredRow, Table};
-use crate::truth::{self, Definition, OpenNow, RowImage, ThreadHistory};
+use crate::truth::{self, DdlStatement, OpenNow, RowImage, ThreadHistory};
 
 /// A simulated database. Clones share its state.
 ///
@@ -155,16 +155,21 @@ impl Simulation {
     pub fn history(&self) -> Vec<ThreadHistory> {
         let database = self.database.lock();
         let of_thread =
-            |(redo, book): (&crate::logs::redo::RedoLogs, &Vec<truth::Entry>)| ThreadHistory {
-                thread: redo.thread,
-                transactions: database.captured(book).map(truth::Entry::committed).collect(),
+            |(redo, book): (&crate::logs::redo::RedoLogs, &Vec<truth::CommitRecord>)| {
+                ThreadHistory {
+                    thread: redo.thread,
+                    transactions: database
+                        .captured(book)
+                        .map(truth::CommitRecord::committed)
+                        .collect(),
+                }
             };
         database.threads.iter().zip(&database.books).map(of_thread).collect()
     }
 
     /// Returns the DDL on captured tables in execution order, including statements that remove rows
     /// without row redo.
-    pub fn definitions(&self) -> Vec<Definition> {
+    pub fn definitions(&self) -> Vec<DdlStatement> {
         self.database.lock().definitions.clone()
     }
 
@@ -190,7 +195,7 @@ impl Simulation {
     pub fn open_now(&self) -> Vec<OpenNow> {
         let database = self.database.lock();
         let clients = database.clients.iter();
-        let is_captured = |done: &&Done| {
+        let is_captured = |done: &&AppliedChange| {
             database.tables.get(done.change.table).is_some_and(|table| table.is_captured)
         };
         let open = clients.filter_map(|client| {
@@ -211,8 +216,8 @@ impl Database {
     /// Returns the commits in `book` that changed captured tables, omitting the excluded user's.
     fn captured<'a>(
         &'a self,
-        book: &'a [truth::Entry],
-    ) -> impl DoubleEndedIterator<Item = &'a truth::Entry> {
+        book: &'a [truth::CommitRecord],
+    ) -> impl DoubleEndedIterator<Item = &'a truth::CommitRecord> {
         let excluded = Some(&self.settings.excluded_user);
         book.iter()
             .filter(move |entry| !entry.changes.is_empty() && entry.user.as_ref() != excluded)

@@ -60,7 +60,7 @@ pub struct ThreadHistory {
 /// A DDL statement on a captured table that changed its definition or removed rows without
 /// row-level redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Definition {
+pub struct DdlStatement {
     /// Position of the DDL row.
     pub at: RedoPoint,
     /// Time of the statement, in microseconds since 1970.
@@ -90,7 +90,7 @@ pub struct OpenNow {
 
 /// A commit as the simulation records it.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct CommitRecord {
     pub(crate) key: TransactionKey,
     pub(crate) commit: RedoPoint,
     pub(crate) start: Scn,
@@ -99,7 +99,7 @@ pub(crate) struct Entry {
     pub(crate) changes: Vec<Arc<RowChange>>,
 }
 
-impl Entry {
+impl CommitRecord {
     pub(crate) fn committed(&self) -> CommittedTransaction {
         CommittedTransaction {
             key: self.key,

@@ -5,10 +5,10 @@ use http::Request;
 use serde_json::{Value, json};
 
 use crate::instance::Instance;
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 impl Instance {
-    pub(crate) fn batch(&mut self, asked: &Asked) -> Result<Reply, Reply> {
+    pub(crate) fn batch(&mut self, asked: &ParsedRequest) -> Result<Reply, Reply> {
         let invalid = || Reply::failure(400, "Invalid batch request", "");
         let body: Value = serde_json::from_slice(asked.request.body()).map_err(|_| invalid())?;
         let (mut serviced, mut unserviced) = (Vec::new(), Vec::new());
@@ -38,12 +38,12 @@ impl Instance {
     }
 }
 
-fn inner(item: &Value) -> Option<Asked> {
+fn inner(item: &Value) -> Option<ParsedRequest> {
     let mut request =
         Request::builder().method(item["method"].as_str()?).uri(item["url"].as_str()?);
     for header in item["headers"].as_array().into_iter().flatten() {
         request = request.header(header["name"].as_str()?, header["value"].as_str()?);
     }
     let body = BASE64_STANDARD.decode(item["body"].as_str().unwrap_or_default()).ok()?;
-    request.body(body.into()).ok().map(Asked::new)
+    request.body(body.into()).ok().map(ParsedRequest::new)
 }

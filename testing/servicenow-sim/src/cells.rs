@@ -7,7 +7,7 @@ use crate::clock::shifted;
 use crate::instance::Instance;
 use crate::query::Query;
 use crate::table::{Kind, Row, Table, cell};
-use crate::wire::Asked;
+use crate::wire::ParsedRequest;
 
 impl Instance {
     /// Returns the kind of a column, which may be reached through references (`caller_id.name`).
@@ -38,14 +38,14 @@ pub(crate) const HALF_PAIR: char = '\u{f8ff}';
 pub(crate) struct Layout<'a> {
     instance: &'a Instance,
     table: &'a Table,
-    asked: &'a Asked,
+    asked: &'a ParsedRequest,
     columns: Vec<(&'a str, Kind)>,
     display: String,
     has_links: bool,
 }
 
 impl<'a> Layout<'a> {
-    pub(crate) fn new(instance: &'a Instance, table: &'a Table, asked: &'a Asked) -> Self {
+    pub(crate) fn new(instance: &'a Instance, table: &'a Table, asked: &'a ParsedRequest) -> Self {
         let mut names: Vec<&str> = match asked.parameter("sysparm_fields") {
             "" => table.columns.keys().map(String::as_str).collect(),
             fields => fields.split(',').collect(),

@@ -10,7 +10,7 @@ use serde_json::{Value, from_slice, json};
 use crate::clock::literal;
 use crate::instance::{Instance, Version};
 use crate::table::{Row, row};
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 /// A request to insert many rows with past timestamps.
 #[derive(Clone, Debug, Deserialize)]
@@ -58,7 +58,7 @@ impl Instance {
         }
     }
 
-    pub(crate) fn control(&mut self, path: &str, asked: &Asked) -> Reply {
+    pub(crate) fn control(&mut self, path: &str, asked: &ParsedRequest) -> Reply {
         match self.steer(path, asked.request.body()) {
             Ok(answer) => Reply::json(200, answer),
             Err(error) => Reply::failure(400, "Not understood", &error.to_string()),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::instance::Instance;
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 pub(crate) const CANCELLED: &str = "Transaction cancelled: maximum execution time exceeded";
 
@@ -72,11 +72,11 @@ impl Instance {
 
     /// Returns the fault for an arriving request, if any: overload, a scheduled fault or a random
     /// one.
-    pub(crate) fn fault(&mut self, asked: &Asked, line: &str) -> Option<Fault> {
+    pub(crate) fn fault(&mut self, asked: &ParsedRequest, line: &str) -> Option<Fault> {
         self.overload(asked).or_else(|| self.scheduled(line)).or_else(|| self.by_seed())
     }
 
-    fn overload(&self, asked: &Asked) -> Option<Fault> {
+    fn overload(&self, asked: &ParsedRequest) -> Option<Fault> {
         let now = self.now_ms();
         let this_hour =
             self.journal.iter().rev().take_while(|it| it.at_ms / HOUR_MS == now / HOUR_MS);

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::fault::{self, Fault};
 use crate::instance::Instance;
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 /// A shared handle to a simulated instance. Clones refer to the same instance.
 #[derive(Clone)]
@@ -75,7 +75,7 @@ impl Simulator {
     /// # Errors
     /// Fails if an injected fault breaks the connection.
     pub async fn answer(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Broken> {
-        let asked = Asked::new(request);
+        let asked = ParsedRequest::new(request);
         if let Some(path) = asked.path().strip_prefix("/sim/") {
             return Ok(self.instance().control(path, &asked).into_response());
         }
@@ -92,7 +92,7 @@ impl Simulator {
         Ok(self.instance().dismiss(number, reply).into_response())
     }
 
-    async fn serve(self, asked: Asked, fault: Option<Fault>) -> Result<Reply, Broken> {
+    async fn serve(self, asked: ParsedRequest, fault: Option<Fault>) -> Result<Reply, Broken> {
         let latency = self.instance().switches.latency_ms;
         let delay =
             if let Some(Fault::Slow(ms) | Fault::CutAndDoneLater(ms)) = fault { ms } else { 0 };
@@ -102,7 +102,7 @@ impl Simulator {
 }
 
 impl Instance {
-    fn admit(&mut self, asked: &Asked) -> (usize, Option<Fault>) {
+    fn admit(&mut self, asked: &ParsedRequest) -> (usize, Option<Fault>) {
         self.in_flight += 1;
         let query: Vec<_> =
             asked.parameters.iter().map(|(name, it)| format!("{name}={it}")).collect();
@@ -114,7 +114,7 @@ impl Instance {
         (self.journal.len() - 1, fault)
     }
 
-    fn suffer(&mut self, asked: &Asked, fault: Option<Fault>) -> Result<Reply, Broken> {
+    fn suffer(&mut self, asked: &ParsedRequest, fault: Option<Fault>) -> Result<Reply, Broken> {
         let Some(fault) = fault else { return Ok(self.execute(asked)) };
         Ok(match fault {
             Fault::Unreachable => return Err(Broken::Unreachable),

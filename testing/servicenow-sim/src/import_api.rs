@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use crate::instance::Instance;
 use crate::query::Query;
 use crate::table::{Row, cell};
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 const STAGING: &str = "u_incident_import";
 
 impl Instance {
-    pub(crate) fn import(&mut self, asked: &Asked, name: &str) -> Result<Reply, Reply> {
+    pub(crate) fn import(&mut self, asked: &ParsedRequest, name: &str) -> Result<Reply, Reply> {
         let invalid = || Reply::failure(400, &format!("Invalid staging table {name}"), "");
         let staging = self.tables.get(name).filter(|_| name == STAGING).ok_or_else(invalid)?;
         let cells = self.cells(staging, asked)?;

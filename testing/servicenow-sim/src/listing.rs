@@ -11,12 +11,12 @@ use crate::fault::{CANCELLED, cancelled};
 use crate::instance::Instance;
 use crate::query::Query;
 use crate::table::{Row, Table};
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 const DEFAULT_LIMIT: usize = 10_000;
 
 impl Instance {
-    pub(crate) fn list(&self, table: &Table, asked: &Asked) -> Reply {
+    pub(crate) fn list(&self, table: &Table, asked: &ParsedRequest) -> Reply {
         if asked.parameter("sysparm_offset").starts_with('-') {
             return Reply::failure(400, "Invalid offset", "A negative offset is not supported");
         }
@@ -54,7 +54,7 @@ impl Instance {
     }
 
     /// Serves the Aggregate API, which also counts rows before access rules are applied.
-    pub(crate) fn count(&self, table: &Table, asked: &Asked) -> Reply {
+    pub(crate) fn count(&self, table: &Table, asked: &ParsedRequest) -> Reply {
         let count = self.select(table, asked, usize::MAX).len().to_string();
         Reply::result(200, &json!({ "stats": { "count": count } }).to_string())
     }
@@ -64,7 +64,12 @@ impl Instance {
     }
 
     /// Returns the matching rows in order, at least the first `needed` of them.
-    fn select<'a>(&self, table: &'a Table, asked: &Asked, needed: usize) -> Vec<&'a Arc<Row>> {
+    fn select<'a>(
+        &self,
+        table: &'a Table,
+        asked: &ParsedRequest,
+        needed: usize,
+    ) -> Vec<&'a Arc<Row>> {
         let query = Query::parse(self, table, &filter(asked));
         let order = query.order.iter().map(|sort| (sort.column.as_str(), sort.descending));
         if order.eq([("sys_updated_on", false), ("sys_id", false)]) {
@@ -84,7 +89,7 @@ impl Instance {
 }
 
 /// Returns the request's encoded query, or else one built from its bare `name=value` parameters.
-fn filter(asked: &Asked) -> String {
+fn filter(asked: &ParsedRequest) -> String {
     let bare = asked.parameters.iter().filter(|(name, _)| !name.starts_with("sysparm_"));
     match asked.parameter("sysparm_query") {
         "" => bare.map(|(name, value)| format!("{name}={value}^")).collect(),
@@ -92,7 +97,7 @@ fn filter(asked: &Asked) -> String {
     }
 }
 
-fn links(asked: &Asked, offset: usize, limit: usize, total: usize) -> String {
+fn links(asked: &ParsedRequest, offset: usize, limit: usize, total: usize) -> String {
     let pages = [
         ("first", Some(0)),
         ("prev", (offset > 0).then(|| offset.saturating_sub(limit))),

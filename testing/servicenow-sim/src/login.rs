@@ -6,7 +6,7 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, Unpar
 use serde_json::{Value, json};
 
 use crate::instance::Instance;
-use crate::wire::{Asked, Reply, form};
+use crate::wire::{ParsedRequest, Reply, form};
 
 pub(crate) const USER: &str = "connect";
 const PASSWORD: &str = "open-sesame";
@@ -25,7 +25,7 @@ pub(crate) struct Grant {
 
 impl Instance {
     /// Authenticates a request and routes it.
-    pub(crate) fn execute(&mut self, asked: &Asked) -> Reply {
+    pub(crate) fn execute(&mut self, asked: &ParsedRequest) -> Reply {
         let now = self.now_ms();
         self.grant.take_if(|grant| now >= grant.issued_ms + LIFETIME_MS);
         if asked.path() == "/oauth_token.do" {
@@ -76,7 +76,7 @@ impl Instance {
 
     /// Serves the token endpoint. A repeated request gets the same token, with its remaining
     /// lifetime.
-    fn token(&mut self, asked: &Asked) -> Reply {
+    fn token(&mut self, asked: &ParsedRequest) -> Reply {
         let form = form(asked.request.body());
         let field = |name: &str| form.get(name).map_or("", String::as_str);
         let is_granted = match field("grant_type") {

@@ -8,11 +8,11 @@ use crate::cells::{HALF_PAIR, Layout};
 use crate::instance::Instance;
 use crate::query::Query;
 use crate::table::{Kind, Row, Table, VIEW, cell};
-use crate::wire::{Asked, Reply};
+use crate::wire::{ParsedRequest, Reply};
 
 impl Instance {
     /// Routes an authenticated request.
-    pub(crate) fn route(&mut self, asked: &Asked) -> Reply {
+    pub(crate) fn route(&mut self, asked: &ParsedRequest) -> Reply {
         let path = percent_decode_str(asked.path()).decode_utf8_lossy();
         let parts: Vec<_> = path.split('/').filter(|it| !matches!(*it, "" | "v1" | "v2")).collect();
         let reply = match parts[..] {
@@ -27,7 +27,7 @@ impl Instance {
 
     fn call(
         &mut self,
-        asked: &Asked,
+        asked: &ParsedRequest,
         api: &str,
         name: &str,
         id: Option<&str>,
@@ -72,7 +72,12 @@ impl Instance {
         table.rows.get(id).is_some_and(|row| !self.hidden(table).is_some_and(|it| it.matches(row)))
     }
 
-    fn create(&mut self, table: &str, mut cells: Row, asked: &Asked) -> Result<Reply, Reply> {
+    fn create(
+        &mut self,
+        table: &str,
+        mut cells: Row,
+        asked: &ParsedRequest,
+    ) -> Result<Reply, Reply> {
         let id = match cell(&cells, "sys_id") {
             "" => self.new_id(),
             id => id.to_owned(),
@@ -86,7 +91,7 @@ impl Instance {
         Ok(self.show(201, table, &id, asked).with("location", asked.link(table, &id)))
     }
 
-    fn show(&self, status: u16, table: &str, id: &str, asked: &Asked) -> Reply {
+    fn show(&self, status: u16, table: &str, id: &str, asked: &ParsedRequest) -> Reply {
         if asked.header("x-no-response-body") == "true" {
             return Reply::empty(status);
         }
@@ -97,7 +102,7 @@ impl Instance {
 
     /// Converts an input value. With `sysparm_input_display_value`, a reference is given by its
     /// name ("Table API").
-    fn stored(&self, table: &Table, column: &str, value: String, asked: &Asked) -> String {
+    fn stored(&self, table: &Table, column: &str, value: String, asked: &ParsedRequest) -> String {
         if let Some(Kind::Reference(target)) = table.columns.get(column)
             && asked.flag("sysparm_input_display_value")
         {
@@ -115,7 +120,7 @@ impl Instance {
 
     /// Returns the cells that a write may set. Unknown columns are silently dropped, and only the
     /// first object of an array is used.
-    pub(crate) fn cells(&self, table: &Table, asked: &Asked) -> Result<Row, Reply> {
+    pub(crate) fn cells(&self, table: &Table, asked: &ParsedRequest) -> Result<Row, Reply> {
         if !asked.header("content-type").starts_with("application/json") {
             return Err(Reply::failure(415, "Invalid content-type", ""));
         }

@@ -7,12 +7,12 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use serde_json::json;
 
 /// A request with its parsed query parameters.
-pub(crate) struct Asked {
+pub(crate) struct ParsedRequest {
     pub(crate) request: Request<Bytes>,
     pub(crate) parameters: BTreeMap<String, String>,
 }
 
-impl Asked {
+impl ParsedRequest {
     pub(crate) fn new(request: Request<Bytes>) -> Self {
         Self { parameters: form(request.uri().query().unwrap_or_default().as_bytes()), request }
     }

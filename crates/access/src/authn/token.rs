@@ -46,9 +46,9 @@ impl fmt::Debug for NewToken {
 
 /// The hash of a token that a client presented.
 #[derive(Clone)]
-pub(crate) struct Shown([u8; SHA256_OUTPUT_LEN]);
+pub(crate) struct PresentedToken([u8; SHA256_OUTPUT_LEN]);
 
-impl Shown {
+impl PresentedToken {
     /// Hashes a presented token. Returns `None` if it is too long.
     pub(crate) fn new(secret: &str) -> Option<Self> {
         (secret.len() <= LONGEST).then(|| Self(hashed(secret)))
@@ -79,7 +79,7 @@ impl Token {
     }
 
     /// Compares this token with a presented one in constant time.
-    pub(crate) fn is(&self, shown: &Shown) -> Choice {
+    pub(crate) fn is(&self, shown: &PresentedToken) -> Choice {
         self.digest.ct_eq(&shown.0)
     }
 
@@ -122,13 +122,13 @@ mod tests {
         let (token, new) = Token::mint("ci").unwrap();
         let (other, _) = Token::mint("ci").unwrap();
         let kept = Token::parse(&token.to_text()).unwrap();
-        let shown = Shown::new(new.reveal()).unwrap();
+        let shown = PresentedToken::new(new.reveal()).unwrap();
         assert_eq!(kept, token);
         assert!(bool::from(kept.is(&shown)) && !bool::from(other.is(&shown)));
         for wrong in ["", PREFIX, &new.reveal()[1..], &format!("{} ", new.reveal())] {
-            assert!(!bool::from(kept.is(&Shown::new(wrong).unwrap())), "{wrong}");
+            assert!(!bool::from(kept.is(&PresentedToken::new(wrong).unwrap())), "{wrong}");
         }
-        assert!(Shown::new(&"a".repeat(LONGEST + 1)).is_none());
+        assert!(PresentedToken::new(&"a".repeat(LONGEST + 1)).is_none());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use subtle::Choice;
 
 use crate::authn::mechanism::Hash;
-use crate::authn::token::{Shown, Token};
+use crate::authn::token::{PresentedToken, Token};
 use crate::authn::verifier::Verifier;
 use crate::authz::grant::Grant;
 use crate::authz::operation::Operation;
@@ -68,7 +68,7 @@ impl Users {
     }
 
     /// Returns the user who owns a token. Compares all tokens, so that timing reveals nothing.
-    pub(crate) fn with_token(&self, shown: &Shown) -> Option<&User> {
+    pub(crate) fn with_token(&self, shown: &PresentedToken) -> Option<&User> {
         let has = |user: &User| {
             user.tokens.iter().fold(Choice::from(0), |found, token| found | token.is(shown))
         };

@@ -30,7 +30,7 @@ pub(crate) enum Reply {
 
 /// A request that gets no answer; its connection is closed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum RequestError {
     #[error("API key {0} is not supported")]
     NotOffered(i16),
     #[error("{api:?} version {version} is not supported")]
@@ -58,13 +58,13 @@ pub(crate) struct Call {
 
 impl Call {
     /// Parses the API key, version and correlation id, which start every request in every version.
-    pub(crate) fn read(frame: &[u8]) -> Result<Self, Refused> {
+    pub(crate) fn read(frame: &[u8]) -> Result<Self, RequestError> {
         let [k0, k1, v0, v1, c0, c1, c2, c3, ..] = *frame else {
             return Err(DecodeError::Truncated { needed: 8, left: frame.len() }.into());
         };
         let key = i16::from_be_bytes([k0, k1]);
         Ok(Self {
-            api: ApiKey::try_from(key).map_err(|_| Refused::NotOffered(key))?,
+            api: ApiKey::try_from(key).map_err(|_| RequestError::NotOffered(key))?,
             version: i16::from_be_bytes([v0, v1]),
             correlation_id: i32::from_be_bytes([c0, c1, c2, c3]),
             began: Instant::now(),
@@ -73,9 +73,9 @@ impl Call {
 
     /// Decodes the request from a whole frame, including its header. Rejects an unsupported
     /// version.
-    pub(crate) fn request<R: Request>(self, mut frame: Bytes) -> Result<R, Refused> {
+    pub(crate) fn request<R: Request>(self, mut frame: Bytes) -> Result<R, RequestError> {
         if !R::VERSIONS.contains(&self.version) {
-            return Err(Refused::Version { api: self.api, version: self.version });
+            return Err(RequestError::Version { api: self.api, version: self.version });
         }
         RequestHeader::decode(&mut frame)?;
         Ok(self.decode(frame)?)
@@ -87,7 +87,10 @@ impl Call {
         R::decode(&mut Reader::new(body), self.version)
     }
 
-    pub(super) fn ready<M: Message + ErrorCounts>(self, response: &M) -> Result<Reply, Refused> {
+    pub(super) fn ready<M: Message + ErrorCounts>(
+        self,
+        response: &M,
+    ) -> Result<Reply, RequestError> {
         Ok(Reply::Ready(self.answer(response)))
     }
 

@@ -9,7 +9,7 @@ use highwater_protocol::{
     ApiKey, DecodeError, ErrorCode, RequestHeader, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
 
-use super::call::{Call, Refused, Reply};
+use super::call::{Call, Reply, RequestError};
 use super::cluster::{
     api_versions, describe_cluster, describe_log_dirs, find_coordinator,
     list_partition_reassignments, metadata,
@@ -32,7 +32,7 @@ use super::transactions::{
 };
 use super::unsupported;
 use crate::auth::authorizer::Authorizer;
-use crate::auth::filter::{AccessFilter, Verdict};
+use crate::auth::filter::{AccessFilter, Authorization};
 use crate::config::Limits;
 
 /// Returns the maximum frame size in bytes for this API key and version.
@@ -47,7 +47,7 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
 
 /// Starts a request. Changes to the log are applied when this returns. The handler sees only the
 /// parts that the session is authorized for.
-pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, Refused> {
+pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, RequestError> {
     if let Some(reply) = unsupported::answer(&body) {
         return reply;
     }
@@ -56,17 +56,19 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
         return unsupported_version(call, body);
     }
     let header = RequestHeader::decode(&mut body)?;
-    let (node, version, asked) = (&auth.node, call.version, Asked { auth, call, body });
+    let (node, version, asked) = (&auth.node, call.version, IncomingRequest { auth, call, body });
     match call.api {
         ApiKey::Produce => match asked.authorize()? {
-            Verdict::Go(request, refused) => produce::begin(node, call, request, refused).await,
-            Verdict::No(answer) => call.ready(&answer),
+            Authorization::Go(request, refused) => {
+                produce::begin(node, call, request, refused).await
+            }
+            Authorization::No(answer) => call.ready(&answer),
         },
         ApiKey::Fetch => match asked.authorize()? {
-            Verdict::Go(request, refused) => {
+            Authorization::Go(request, refused) => {
                 Ok(fetch::begin(Arc::clone(node), call, request, refused))
             }
-            Verdict::No(answer) => call.ready(&answer),
+            Authorization::No(answer) => call.ready(&answer),
         },
         ApiKey::ListOffsets => asked.soon(|it| list_offsets::answer(node, version, it)).await,
         ApiKey::Metadata => asked.soon(|it| metadata::answer(node, version, it)).await,
@@ -137,14 +139,14 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
 }
 
 /// Answers ApiVersions and old Produce requests at unsupported versions, and rejects all others.
-fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, Refused> {
+fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, RequestError> {
     match call.api {
         // A newer client can read the version 0 response (KIP-511).
         ApiKey::ApiVersions => Call { version: 0, ..call }.ready(&api_versions::unsupported()),
         ApiKey::Produce if call.api.advertised().contains(&call.version) => {
             old_produce::refuse(call, frame)
         }
-        api => Err(Refused::Version { api, version: call.version }),
+        api => Err(RequestError::Version { api, version: call.version }),
     }
 }
 
@@ -156,36 +158,36 @@ fn caller(auth: &Authorizer, header: RequestHeader) -> Caller {
 
 /// A request whose header has been parsed. Its handler receives only the authorized parts; errors
 /// for the rest are added to the response.
-struct Asked<'a> {
+struct IncomingRequest<'a> {
     auth: &'a Authorizer,
     call: Call,
     body: Bytes,
 }
 
-impl Asked<'_> {
-    fn authorize<R: AccessFilter>(self) -> Result<Verdict<R>, DecodeError> {
+impl IncomingRequest<'_> {
+    fn authorize<R: AccessFilter>(self) -> Result<Authorization<R>, DecodeError> {
         Ok(self.call.decode::<R>(self.body)?.authorize(self.auth))
     }
 
     /// Runs a synchronous handler.
-    fn ready<R>(self, handler: impl FnOnce(R) -> R::Response) -> Result<Reply, Refused>
+    fn ready<R>(self, handler: impl FnOnce(R) -> R::Response) -> Result<Reply, RequestError>
     where
         R: AccessFilter,
         R::Response: ErrorCounts,
     {
         let call = self.call;
         match self.authorize()? {
-            Verdict::Go(request, refused) => {
+            Authorization::Go(request, refused) => {
                 let mut answer = handler(request);
                 refused.add_to(&mut answer);
                 call.ready(&answer)
             }
-            Verdict::No(answer) => call.ready(&answer),
+            Authorization::No(answer) => call.ready(&answer),
         }
     }
 
     /// Runs an asynchronous handler to completion. The connection's next request waits for it.
-    async fn soon<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, Refused>
+    async fn soon<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
     where
         R: AccessFilter,
         R::Response: ErrorCounts,
@@ -193,17 +195,17 @@ impl Asked<'_> {
     {
         let call = self.call;
         match self.authorize()? {
-            Verdict::Go(request, refused) => {
+            Authorization::Go(request, refused) => {
                 let mut answer = handler(request).await;
                 refused.add_to(&mut answer);
                 call.ready(&answer)
             }
-            Verdict::No(answer) => call.ready(&answer),
+            Authorization::No(answer) => call.ready(&answer),
         }
     }
 
     /// Starts a handler whose response may be delayed. The operation has started when this returns.
-    fn later<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, Refused>
+    fn later<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
     where
         R: AccessFilter,
         R::Response: ErrorCounts + Send + 'static,
@@ -211,7 +213,7 @@ impl Asked<'_> {
     {
         let call = self.call;
         match self.authorize()? {
-            Verdict::Go(request, refused) => {
+            Authorization::Go(request, refused) => {
                 let answering = handler(request);
                 Ok(Reply::Later(Box::pin(async move {
                     let mut answer = answering.await;
@@ -219,7 +221,7 @@ impl Asked<'_> {
                     call.answer(&answer)
                 })))
             }
-            Verdict::No(answer) => call.ready(&answer),
+            Authorization::No(answer) => call.ready(&answer),
         }
     }
 }

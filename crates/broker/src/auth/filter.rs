@@ -11,29 +11,29 @@ use super::authorizer::Authorizer;
 /// A request that is authorized before it is handled.
 pub(crate) trait AccessFilter: Request {
     /// Removes the parts of the request that the session is not authorized for.
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self>;
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self>;
 }
 
 /// The result of authorizing a request.
-pub(crate) enum Verdict<R: Request> {
+pub(crate) enum Authorization<R: Request> {
     /// Handle this remaining request, then add the errors for the removed parts to its response.
-    Go(R, Refused<R::Response>),
+    Go(R, DeniedParts<R::Response>),
     /// The whole request is denied; send this response.
     No(R::Response),
 }
 
 /// A deferred change to a response that adds the errors for the unauthorized parts of its request.
-pub(crate) struct Refused<A>(Option<Addition<A>>);
+pub(crate) struct DeniedParts<A>(Option<Addition<A>>);
 
 type Addition<A> = Box<dyn FnOnce(&mut A) + Send>;
 
-impl<R: Request> Verdict<R>
+impl<R: Request> Authorization<R>
 where
     R::Response: 'static,
 {
     /// Allows the whole request.
     pub(crate) fn all(request: R) -> Self {
-        Self::Go(request, Refused(None))
+        Self::Go(request, DeniedParts(None))
     }
 
     /// Allows the whole request if `allowed`, and otherwise denies it with the response from
@@ -63,11 +63,11 @@ where
     /// Allows the remaining request. `answer` then adjusts the response, for example to add errors
     /// for the removed parts.
     pub(crate) fn rest(request: R, answer: impl FnOnce(&mut R::Response) + Send + 'static) -> Self {
-        Self::Go(request, Refused(Some(Box::new(answer))))
+        Self::Go(request, DeniedParts(Some(Box::new(answer))))
     }
 }
 
-impl<A> Refused<A> {
+impl<A> DeniedParts<A> {
     /// Adds the errors for the unauthorized parts to a response.
     pub(crate) fn add_to(self, answer: &mut A) {
         if let Some(add) = self.0 {

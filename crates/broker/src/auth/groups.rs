@@ -15,7 +15,7 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Verdict, take};
+use super::filter::{AccessFilter, Authorization, take};
 use crate::dedup_names::once;
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -26,9 +26,9 @@ const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 macro_rules! members {
     ($($request:ident => $response:ident;)*) => { $(
         impl AccessFilter for $request {
-            fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+            fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
                 let allowed = auth.may_group(Operation::Read, &self.group_id);
-                Verdict::whole(self, allowed, |_| $response {
+                Authorization::whole(self, allowed, |_| $response {
                     error_code: GROUP,
                     ..Default::default()
                 })
@@ -45,7 +45,7 @@ members! {
 }
 
 impl AccessFilter for FindCoordinatorRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         const OF_TRANSACTIONS: i8 = 1;
         let kind = self.key_type;
         let may = |key: &String| match kind {
@@ -58,7 +58,7 @@ impl AccessFilter for FindCoordinatorRequest {
         };
         if self.coordinator_keys.is_empty() {
             let allowed = may(&self.key);
-            return Verdict::whole(self, allowed, |_| FindCoordinatorResponse {
+            return Authorization::whole(self, allowed, |_| FindCoordinatorResponse {
                 error_code,
                 node_id: -1,
                 port: -1,
@@ -73,25 +73,25 @@ impl AccessFilter for FindCoordinatorRequest {
         if self.coordinator_keys.is_empty() {
             // Respond here, because an empty list would be mistaken for the older single-key
             // format.
-            return Verdict::No(FindCoordinatorResponse {
+            return Authorization::No(FindCoordinatorResponse {
                 coordinators: answers,
                 ..Default::default()
             });
         }
-        Verdict::beside(self, answers, |all| &mut all.coordinators)
+        Authorization::beside(self, answers, |all| &mut all.coordinators)
     }
 }
 
 impl AccessFilter for OffsetCommitRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         if !auth.may_group(Operation::Read, &self.group_id) {
             let topics = self.topics.into_iter().map(|topic| not_committed(topic, GROUP));
             let topics = topics.collect();
-            return Verdict::No(OffsetCommitResponse { topics, ..Default::default() });
+            return Authorization::No(OffsetCommitResponse { topics, ..Default::default() });
         }
         let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
@@ -106,16 +106,19 @@ pub(crate) fn not_committed(
 }
 
 impl AccessFilter for OffsetFetchRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if self.groups.is_empty() { of_one_group(self, auth) } else { of_groups(self, auth) }
     }
 }
 
 /// Authorizes the single-group format, used up to version 7.
-fn of_one_group(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<OffsetFetchRequest> {
+fn of_one_group(
+    mut asked: OffsetFetchRequest,
+    auth: &Authorizer,
+) -> Authorization<OffsetFetchRequest> {
     if !auth.may_group(Operation::Describe, &asked.group_id) {
         let topics = asked.topics.into_iter().flatten();
-        return Verdict::No(OffsetFetchResponse {
+        return Authorization::No(OffsetFetchResponse {
             topics: topics.map(|topic| not_fetched(topic, GROUP)).collect(),
             error_code: GROUP,
             ..Default::default()
@@ -123,10 +126,13 @@ fn of_one_group(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<Off
     }
     let refused = asked.topics.as_mut().map(|topics| without_refused(topics, auth));
     let auth = auth.clone();
-    Verdict::rest(asked, move |answer| show(&mut answer.topics, refused, &auth))
+    Authorization::rest(asked, move |answer| show(&mut answer.topics, refused, &auth))
 }
 
-fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<OffsetFetchRequest> {
+fn of_groups(
+    mut asked: OffsetFetchRequest,
+    auth: &Authorizer,
+) -> Authorization<OffsetFetchRequest> {
     once(&mut asked.groups, |group| group.group_id.clone());
     let refused =
         take(&mut asked.groups, |group| auth.may_group(Operation::Describe, &group.group_id));
@@ -140,7 +146,7 @@ fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<Offset
         .collect();
     if asked.groups.is_empty() {
         // Respond here, because an empty list would be mistaken for the older single-group format.
-        return Verdict::No(OffsetFetchResponse { groups: answers, ..Default::default() });
+        return Authorization::No(OffsetFetchResponse { groups: answers, ..Default::default() });
     }
     let mut of_group: HashMap<_, _> = asked
         .groups
@@ -151,7 +157,7 @@ fn of_groups(mut asked: OffsetFetchRequest, auth: &Authorizer) -> Verdict<Offset
         })
         .collect();
     let auth = auth.clone();
-    Verdict::rest(asked, move |answer| {
+    Authorization::rest(asked, move |answer| {
         for group in &mut answer.groups {
             let refused = of_group.remove(&group.group_id).flatten();
             show(&mut group.topics, refused, &auth);
@@ -197,7 +203,7 @@ pub(crate) fn not_fetched(
 }
 
 impl AccessFilter for DescribeGroupsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused = take(&mut self.groups, |group| auth.may_group(Operation::Describe, group));
         let refused = refused.into_iter().map(|group_id| DescribedGroup {
             error_code: GROUP,
@@ -206,7 +212,7 @@ impl AccessFilter for DescribeGroupsRequest {
         });
         let mut refused: Vec<_> = refused.collect();
         let (operations, auth) = (self.include_authorized_operations, auth.clone());
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             // An unknown group (an error from version 6) gets no authorized operations.
             let there = answer.groups.iter_mut().filter(|group| group.error_code.is_ok());
             for group in there.filter(|_| operations) {
@@ -220,32 +226,35 @@ impl AccessFilter for DescribeGroupsRequest {
 impl AccessFilter for ListGroupsRequest {
     /// Lists all groups for a session with Describe on the cluster, and otherwise only the groups
     /// that it may describe.
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if auth.may(Operation::Describe, Resource::Cluster) {
-            return Verdict::all(self);
+            return Authorization::all(self);
         }
         let auth = auth.clone();
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             answer.groups.retain(|group| auth.may_group(Operation::Describe, &group.group_id));
         })
     }
 }
 
 impl AccessFilter for DeleteGroupsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
             take(&mut self.groups_names, |group| auth.may_group(Operation::Delete, group));
         let answers = refused
             .into_iter()
             .map(|group_id| DeletableGroupResult { group_id, error_code: GROUP });
-        Verdict::beside(self, answers, |all| &mut all.results)
+        Authorization::beside(self, answers, |all| &mut all.results)
     }
 }
 
 impl AccessFilter for OffsetDeleteRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         if !auth.may_group(Operation::Delete, &self.group_id) {
-            return Verdict::No(OffsetDeleteResponse { error_code: GROUP, ..Default::default() });
+            return Authorization::No(OffsetDeleteResponse {
+                error_code: GROUP,
+                ..Default::default()
+            });
         }
         let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let partition =
@@ -254,6 +263,6 @@ impl AccessFilter for OffsetDeleteRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }

@@ -10,12 +10,12 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Verdict, take};
+use super::filter::{AccessFilter, Authorization, take};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 impl AccessFilter for ProduceRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may_transact =
             self.transactional_id.as_ref().is_none_or(|id| auth.may_transact(Operation::Write, id));
         let code =
@@ -33,12 +33,12 @@ impl AccessFilter for ProduceRequest {
             let partitions = topic.partition_data.iter().map(|one| partition(one.index));
             TopicProduceResponse { partition_responses: partitions.collect(), name: topic.name }
         };
-        Verdict::beside(self, refused.into_iter().map(answer), |all| &mut all.responses)
+        Authorization::beside(self, refused.into_iter().map(answer), |all| &mut all.responses)
     }
 }
 
 impl AccessFilter for FetchRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.topic));
         if !refused.is_empty() {
             // Report the authorization error without waiting for records.
@@ -55,12 +55,12 @@ impl AccessFilter for FetchRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition)).collect(),
             topic: topic.topic,
         });
-        Verdict::beside(self, answers, |all| &mut all.responses)
+        Authorization::beside(self, answers, |all| &mut all.responses)
     }
 }
 
 impl AccessFilter for ListOffsetsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
             take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.name));
         let partition = |partition_index| ListOffsetsPartitionResponse {
@@ -72,12 +72,12 @@ impl AccessFilter for ListOffsetsRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
 impl AccessFilter for OffsetForLeaderEpochRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
             take(&mut self.topics, |topic| auth.may_topic(Operation::Describe, &topic.topic));
         let partition =
@@ -86,12 +86,12 @@ impl AccessFilter for OffsetForLeaderEpochRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition)).collect(),
             topic: topic.topic,
         });
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
 impl AccessFilter for DeleteRecordsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
             take(&mut self.topics, |topic| auth.may_topic(Operation::Delete, &topic.name));
         let partition = |partition_index| DeleteRecordsPartitionResult {
@@ -103,14 +103,14 @@ impl AccessFilter for DeleteRecordsRequest {
             partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
             name: topic.name,
         });
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
 impl AccessFilter for InitProducerIdRequest {
     /// Requires Write on the transactional id. Without one, IdempotentWrite on the cluster or Write
     /// on any topic is enough (KIP-679).
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let (allowed, error_code) = match &self.transactional_id {
             Some(id) => (
                 auth.may_transact(Operation::Write, id),
@@ -122,7 +122,7 @@ impl AccessFilter for InitProducerIdRequest {
                 ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ),
         };
-        Verdict::whole(self, allowed, |_| InitProducerIdResponse {
+        Authorization::whole(self, allowed, |_| InitProducerIdResponse {
             error_code,
             producer_epoch: -1,
             ..Default::default()

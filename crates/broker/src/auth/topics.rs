@@ -12,7 +12,7 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Verdict, take};
+use super::filter::{AccessFilter, Authorization, take};
 use crate::config::AutoCreate;
 
 /// Kafka's resource type for a topic in configuration requests.
@@ -23,15 +23,15 @@ const CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 const OWN_NAME: &str = "this topic name is reserved for the server; choose another name";
 
 impl AccessFilter for ApiVersionsRequest {
-    fn authorize(self, _: &Authorizer) -> Verdict<Self> {
-        Verdict::all(self)
+    fn authorize(self, _: &Authorizer) -> Authorization<Self> {
+        Authorization::all(self)
     }
 }
 
 impl AccessFilter for MetadataRequest {
     /// Omits topics that the session may not describe from a full listing, and returns an error for
     /// those requested explicitly. The response does not reveal whether such a topic exists.
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let named = self.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
         let creates =
             self.allow_auto_topic_creation && auth.node.config.auto_create == AutoCreate::WhenAsked;
@@ -45,7 +45,7 @@ impl AccessFilter for MetadataRequest {
             auth: auth.clone(),
         };
         let cluster = self.include_cluster_authorized_operations;
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             answer.topics.retain_mut(|topic| view.show(topic));
             if cluster {
                 answer.cluster_authorized_operations = view.auth.cluster_operations();
@@ -90,12 +90,12 @@ impl View {
 }
 
 impl AccessFilter for DescribeClusterRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if !self.include_cluster_authorized_operations {
-            return Verdict::all(self);
+            return Authorization::all(self);
         }
         let operations = auth.cluster_operations();
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             if answer.error_code.is_ok() {
                 answer.cluster_authorized_operations = operations;
             }
@@ -104,7 +104,7 @@ impl AccessFilter for DescribeClusterRequest {
 }
 
 impl AccessFilter for CreateTopicsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused = take(&mut self.topics, |topic| {
             let names = topic.configs.iter().map(|setting| setting.name.as_str());
             auth.may_create(&topic.name) && may_set(auth, &topic.name, names)
@@ -117,7 +117,7 @@ impl AccessFilter for CreateTopicsRequest {
         };
         let refused: Vec<_> = refused.into_iter().map(answer).collect();
         let auth = auth.clone();
-        Verdict::rest(self, move |all| {
+        Authorization::rest(self, move |all| {
             all.topics.iter_mut().for_each(|topic| hide_settings(&auth, topic));
             all.topics.extend(refused);
         })
@@ -136,7 +136,7 @@ fn hide_settings(auth: &Authorizer, topic: &mut CreatableTopicResult) {
 }
 
 impl AccessFilter for DeleteTopicsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let names = take(&mut self.topic_names, |name| auth.may_topic(Operation::Delete, name));
         let states = take(&mut self.topics, |state| {
             name_of(auth, state).is_none_or(|name| auth.may_topic(Operation::Delete, &name))
@@ -148,7 +148,7 @@ impl AccessFilter for DeleteTopicsRequest {
         });
         let by_state = states.into_iter().map(|state| refused_state(auth, state));
         let refused: Vec<_> = by_name.chain(by_state).collect();
-        Verdict::beside(self, refused, |all| &mut all.responses)
+        Authorization::beside(self, refused, |all| &mut all.responses)
     }
 }
 
@@ -171,7 +171,7 @@ fn refused_state(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicRe
 }
 
 impl AccessFilter for DescribeConfigsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::DescribeConfigs;
         let refused = take(&mut self.resources, |asked| {
             may_configure(auth, operation, asked.resource_type, &asked.resource_name)
@@ -182,16 +182,16 @@ impl AccessFilter for DescribeConfigsRequest {
             resource_name: asked.resource_name,
             ..Default::default()
         });
-        Verdict::beside(self, answers, |all| &mut all.results)
+        Authorization::beside(self, answers, |all| &mut all.results)
     }
 }
 
 impl AccessFilter for DescribeLogDirsRequest {
     /// Requires Describe on the cluster. Before version 3 the response has no top-level error code,
     /// so a denied client receives an empty list.
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let may = auth.may(Operation::Describe, Resource::Cluster);
-        Verdict::whole(self, may, |_| DescribeLogDirsResponse {
+        Authorization::whole(self, may, |_| DescribeLogDirsResponse {
             error_code: CLUSTER,
             ..Default::default()
         })
@@ -199,7 +199,7 @@ impl AccessFilter for DescribeLogDirsRequest {
 }
 
 impl AccessFilter for CreatePartitionsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::Alter;
         let refused = take(&mut self.topics, |topic| auth.may_topic(operation, &topic.name));
         let answers = refused.into_iter().map(|topic| CreatePartitionsTopicResult {
@@ -207,14 +207,14 @@ impl AccessFilter for CreatePartitionsRequest {
             error_code: TOPIC,
             error_message: None,
         });
-        Verdict::beside(self, answers, |all| &mut all.results)
+        Authorization::beside(self, answers, |all| &mut all.results)
     }
 }
 
 impl AccessFilter for ListPartitionReassignmentsRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may(Operation::Describe, Resource::Cluster);
-        Verdict::whole(self, allowed, |_| ListPartitionReassignmentsResponse {
+        Authorization::whole(self, allowed, |_| ListPartitionReassignmentsResponse {
             error_code: CLUSTER,
             ..Default::default()
         })
@@ -222,7 +222,7 @@ impl AccessFilter for ListPartitionReassignmentsRequest {
 }
 
 impl AccessFilter for AlterConfigsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::AlterConfigs;
         let refused = take(&mut self.resources, |asked| {
             let names = asked.configs.iter().map(|setting| setting.name.as_str());
@@ -235,12 +235,12 @@ impl AccessFilter for AlterConfigsRequest {
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
         });
-        Verdict::beside(self, answers, |all| &mut all.responses)
+        Authorization::beside(self, answers, |all| &mut all.responses)
     }
 }
 
 impl AccessFilter for IncrementalAlterConfigsRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let operation = Operation::AlterConfigs;
         let refused = take(&mut self.resources, |asked| {
             let names = asked.configs.iter().map(|change| change.name.as_str());
@@ -253,7 +253,7 @@ impl AccessFilter for IncrementalAlterConfigsRequest {
             resource_type: asked.resource_type,
             resource_name: asked.resource_name,
         });
-        Verdict::beside(self, answers, |all| &mut all.responses)
+        Authorization::beside(self, answers, |all| &mut all.responses)
     }
 }
 

@@ -14,7 +14,7 @@ use highwater_protocol::{
 };
 
 use super::authorizer::Authorizer;
-use super::filter::{AccessFilter, Verdict, take};
+use super::filter::{AccessFilter, Authorization, take};
 
 const TOPIC: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
@@ -22,12 +22,12 @@ const TRANSACTIONAL_ID: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FA
 
 impl AccessFilter for AddPartitionsToTxnRequest {
     /// Allows the request only if every partition is authorized.
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let may_write = |topic: &str| auth.may_topic(Operation::Write, topic);
         let transacts = auth.may_transact(Operation::Write, &self.v3_and_below_transactional_id);
         let topics = &self.v3_and_below_topics;
         let allowed = transacts && topics.iter().all(|topic| may_write(&topic.name));
-        Verdict::whole(self, allowed, |asked| {
+        Authorization::whole(self, allowed, |asked| {
             partition_results(&asked.v3_and_below_topics, |topic, _| match transacts {
                 false => TRANSACTIONAL_ID,
                 true if may_write(topic) => ErrorCode::OPERATION_NOT_ATTEMPTED,
@@ -57,10 +57,10 @@ pub(crate) fn partition_results(
 }
 
 impl AccessFilter for AddOffsetsToTxnRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let transacts = auth.may_transact(Operation::Write, &self.transactional_id);
         let allowed = transacts && auth.may_group(Operation::Read, &self.group_id);
-        Verdict::whole(self, allowed, |_| AddOffsetsToTxnResponse {
+        Authorization::whole(self, allowed, |_| AddOffsetsToTxnResponse {
             error_code: if transacts { GROUP } else { TRANSACTIONAL_ID },
             ..Default::default()
         })
@@ -68,9 +68,9 @@ impl AccessFilter for AddOffsetsToTxnRequest {
 }
 
 impl AccessFilter for EndTxnRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may_transact(Operation::Write, &self.transactional_id);
-        Verdict::whole(self, allowed, |_| EndTxnResponse {
+        Authorization::whole(self, allowed, |_| EndTxnResponse {
             error_code: TRANSACTIONAL_ID,
             ..Default::default()
         })
@@ -78,7 +78,7 @@ impl AccessFilter for EndTxnRequest {
 }
 
 impl AccessFilter for TxnOffsetCommitRequest {
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let whole = if !auth.may_transact(Operation::Write, &self.transactional_id) {
             Some(TRANSACTIONAL_ID)
         } else if !auth.may_group(Operation::Read, &self.group_id) {
@@ -88,11 +88,11 @@ impl AccessFilter for TxnOffsetCommitRequest {
         };
         if let Some(code) = whole {
             let topics = self.topics.into_iter().map(|topic| not_committed(topic, code)).collect();
-            return Verdict::No(TxnOffsetCommitResponse { topics, ..Default::default() });
+            return Authorization::No(TxnOffsetCommitResponse { topics, ..Default::default() });
         }
         let refused = take(&mut self.topics, |topic| auth.may_topic(Operation::Read, &topic.name));
         let answers = refused.into_iter().map(|topic| not_committed(topic, TOPIC));
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
@@ -110,7 +110,7 @@ impl AccessFilter for DescribeProducersRequest {
     /// Requires Read, as Kafka does. Internal topics need only Describe, because some cannot be
     /// read at all and `kafka-transactions find-hanging` queries every topic. The response contains
     /// no records.
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may = |name: &str| {
             let own = highwater_access::is_internal(name);
             auth.may_topic(if own { Operation::Describe } else { Operation::Read }, name)
@@ -125,14 +125,14 @@ impl AccessFilter for DescribeProducersRequest {
             partitions: topic.partition_indexes.into_iter().map(partition).collect(),
             name: topic.name,
         });
-        Verdict::beside(self, answers, |all| &mut all.topics)
+        Authorization::beside(self, answers, |all| &mut all.topics)
     }
 }
 
 impl AccessFilter for DescribeTransactionsRequest {
     /// Requires Describe on each transactional id, and omits the topics that the session may not
     /// describe.
-    fn authorize(mut self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let refused =
             take(&mut self.transactional_ids, |id| auth.may_transact(Operation::Describe, id));
         let refused = refused.into_iter().map(|transactional_id| DescribedTransaction {
@@ -142,7 +142,7 @@ impl AccessFilter for DescribeTransactionsRequest {
         });
         let mut refused: Vec<_> = refused.collect();
         let auth = auth.clone();
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             for transaction in &mut answer.transaction_states {
                 transaction
                     .topics
@@ -154,9 +154,9 @@ impl AccessFilter for DescribeTransactionsRequest {
 }
 
 impl AccessFilter for ListTransactionsRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let auth = auth.clone();
-        Verdict::rest(self, move |answer| {
+        Authorization::rest(self, move |answer| {
             answer.transaction_states.retain(|transaction| {
                 auth.may_transact(Operation::Describe, &transaction.transactional_id)
             });
@@ -165,10 +165,10 @@ impl AccessFilter for ListTransactionsRequest {
 }
 
 impl AccessFilter for WriteTxnMarkersRequest {
-    fn authorize(self, auth: &Authorizer) -> Verdict<Self> {
+    fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let allowed = auth.may(Operation::Alter, Resource::Cluster)
             || auth.may(Operation::ClusterAction, Resource::Cluster);
-        Verdict::whole(self, allowed, unmarked)
+        Authorization::whole(self, allowed, unmarked)
     }
 }
 

@@ -14,8 +14,8 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::sasl::{Entrance, LoginError, Taken};
-use crate::api::call::{Refused, Reply};
+use super::sasl::{Authenticator, LoginError, LoginOutcome};
+use crate::api::call::{Reply, RequestError};
 use crate::api::dispatch;
 use crate::auth::authorizer::Authorizer;
 use crate::auth::session::{Origin, Session};
@@ -31,7 +31,7 @@ use crate::wire::stream::{Channel, Sink, Source};
 const PIECE: u64 = 64 << 10;
 
 /// Timeout for shutting down the write half of a connection.
-const PARTING: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason that the broker closes a connection.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,7 @@ pub(super) enum ConnectionError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Refused(#[from] RequestError),
     #[error("timed out after {0:?} waiting for memory for a response")]
     NoMemory(Duration),
     #[error("the client is not reading its response: {0}")]
@@ -88,8 +88,8 @@ pub(super) async fn serve(
 }
 
 /// An authenticated connection and its first request.
-struct Entered {
-    entrance: Entrance,
+struct AuthenticatedConnection {
+    entrance: Authenticator,
     auth: Authorizer,
     first: Frame,
     frames: FrameReader<Source>,
@@ -103,7 +103,7 @@ async fn enter(
     node: Arc<Node>,
     stream: TcpStream,
     peer: SocketAddr,
-) -> Result<Option<Entered>, ConnectionError> {
+) -> Result<Option<AuthenticatedConnection>, ConnectionError> {
     let within = node.config.limits.login;
     let identified = timeout(within, identify(&node, stream, peer)).await;
     let Some((mut frames, sink, auth, is_tls)) =
@@ -113,8 +113,8 @@ async fn enter(
     };
     let policy = policy(&node);
     let Some(first) = next(&node, &mut frames, &policy).await? else { return Ok(None) };
-    let entrance = Entrance::new(auth.clone(), is_tls);
-    Ok(Some(Entered { entrance, auth, first, frames, policy, sink }))
+    let entrance = Authenticator::new(auth.clone(), is_tls);
+    Ok(Some(AuthenticatedConnection { entrance, auth, first, frames, policy, sink }))
 }
 
 type Identified = (FrameReader<Source>, Sink, Authorizer, bool);
@@ -141,7 +141,7 @@ async fn identify(
         (None, Some(certificate)) => Some(certified(node, &certificate.subject, peer)?),
         (None, None) => {
             let stranger = auth(Session::new(Principal::Anonymous, peer, Origin::Unlocked));
-            let login = log_in(Entrance::new(stranger, is_tls), node, &mut frames, &mut sink);
+            let login = log_in(Authenticator::new(stranger, is_tls), node, &mut frames, &mut sink);
             Box::pin(login).await?
         }
     };
@@ -158,7 +158,7 @@ fn certified(node: &Node, subject: &str, peer: SocketAddr) -> Result<Session, Co
 /// Runs the initial SASL login. Only login and ApiVersions requests are accepted, one at a time and
 /// with a small size limit. Returns None if the client disconnects or the broker stops.
 async fn log_in(
-    mut entrance: Entrance,
+    mut entrance: Authenticator,
     node: &Arc<Node>,
     frames: &mut FrameReader<Source>,
     sink: &mut Sink,
@@ -180,12 +180,12 @@ async fn log_in(
         let Some(frame) = frame else { return Ok(None) };
         counters::received(frame.bytes.len());
         match entrance.take(frame.bytes).await? {
-            Taken::Answered(answer) => write(answer, sink, policy.rate.begin()).await?,
-            Taken::LoggedIn(answer, session) => {
+            LoginOutcome::Answered(answer) => write(answer, sink, policy.rate.begin()).await?,
+            LoginOutcome::LoggedIn(answer, session) => {
                 write(answer, sink, policy.rate.begin()).await?;
                 return Ok(Some(session));
             }
-            Taken::Failed(answer, error) => {
+            LoginOutcome::Failed(answer, error) => {
                 sleep(node.config.sasl.failure_delay).await;
                 if let Some(answer) = answer {
                     write(answer, sink, policy.rate.begin()).await?;
@@ -199,7 +199,7 @@ async fn log_in(
 
 /// Shuts down the write half, so that the client can read everything that was sent.
 async fn part(sink: &mut Sink) {
-    let _ = timeout(PARTING, sink.shutdown()).await;
+    let _ = timeout(CLOSE_TIMEOUT, sink.shutdown()).await;
 }
 
 /// Reads the next frame. Returns None if the client disconnects or the broker stops.
@@ -215,8 +215,8 @@ async fn next(
     }
 }
 
-async fn answer_requests(entered: Entered) -> Result<(), ConnectionError> {
-    let Entered { entrance, auth, first, frames, policy, sink } = entered;
+async fn answer_requests(entered: AuthenticatedConnection) -> Result<(), ConnectionError> {
+    let AuthenticatedConnection { entrance, auth, first, frames, policy, sink } = entered;
     let (begun, due) = mpsc::channel(auth.node.config.limits.in_flight.max(1));
     let mut writing = std::pin::pin!(write_answers(due, sink, policy.rate));
     let requests = Requests { entrance, auth, frames, policy, begun };
@@ -235,7 +235,7 @@ async fn answer_requests(entered: Entered) -> Result<(), ConnectionError> {
 
 /// The reading side of a connection.
 struct Requests {
-    entrance: Entrance,
+    entrance: Authenticator,
     auth: Authorizer,
     frames: FrameReader<Source>,
     policy: FramePolicy,
@@ -276,20 +276,20 @@ impl Requests {
     ) -> Result<(Reply, Option<LoginError>), ConnectionError> {
         if !self.entrance.takes_again(&self.auth.session, &frame) {
             if self.auth.session.is_over() {
-                return Err(Refused::LoginOver.into());
+                return Err(RequestError::LoginOver.into());
             }
             if self.auth.is_gone() {
-                return Err(Refused::Removed.into());
+                return Err(RequestError::Removed.into());
             }
             return Ok((dispatch::begin(&self.auth, frame).await?, None));
         }
         match self.entrance.take(frame).await? {
-            Taken::Answered(answer) => Ok((Reply::Ready(answer), None)),
-            Taken::LoggedIn(answer, session) => {
+            LoginOutcome::Answered(answer) => Ok((Reply::Ready(answer), None)),
+            LoginOutcome::LoggedIn(answer, session) => {
                 self.auth.session = Arc::new(session);
                 Ok((Reply::Ready(answer), None))
             }
-            Taken::Failed(answer, error) => {
+            LoginOutcome::Failed(answer, error) => {
                 let delay = self.auth.node.config.sasl.failure_delay;
                 let late = |answer| async move {
                     sleep(delay).await;

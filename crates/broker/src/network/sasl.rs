@@ -12,7 +12,7 @@ use highwater_protocol::{
 };
 use tokio::sync::SemaphorePermit;
 
-use crate::api::call::{Call, Refused, Reply};
+use crate::api::call::{Call, Reply, RequestError};
 use crate::api::dispatch;
 use crate::auth::authorizer::Authorizer;
 use crate::auth::session::{Origin, Session};
@@ -37,7 +37,7 @@ pub(super) enum LoginError {
 }
 
 /// The result of processing one login message.
-pub(super) enum Taken {
+pub(super) enum LoginOutcome {
     /// Send this response; the login continues.
     Answered(Answer),
     /// Send this response; the login succeeded with this session.
@@ -47,7 +47,7 @@ pub(super) enum Taken {
 }
 
 /// The SASL state machine of one connection.
-pub(super) struct Entrance {
+pub(super) struct Authenticator {
     auth: Authorizer,
     is_tls: bool,
     exchange: Option<Exchange>,
@@ -60,7 +60,7 @@ struct Exchange {
     raw: bool,
 }
 
-impl Entrance {
+impl Authenticator {
     pub(super) const fn new(auth: Authorizer, is_tls: bool) -> Self {
         Self { auth, is_tls, exchange: None }
     }
@@ -81,16 +81,16 @@ impl Entrance {
 
     /// Processes a frame during a login. Any request other than SASL or ApiVersions is an error
     /// that closes the connection.
-    pub(super) async fn take(&mut self, frame: Bytes) -> Result<Taken, Refused> {
+    pub(super) async fn take(&mut self, frame: Bytes) -> Result<LoginOutcome, RequestError> {
         if self.takes_raw() {
             return Ok(self.message(None, frame).await);
         }
         let call = Call::read(&frame)?;
         match (call.api, self.exchange.is_some()) {
             (ApiKey::ApiVersions, false) => match dispatch::begin(&self.auth, frame).await? {
-                Reply::Ready(answer) => Ok(Taken::Answered(answer)),
+                Reply::Ready(answer) => Ok(LoginOutcome::Answered(answer)),
                 Reply::Later(_) | Reply::Fetch(_) | Reply::Silent => {
-                    Err(Refused::BeforeLogin(call.api))
+                    Err(RequestError::BeforeLogin(call.api))
                 }
             },
             (ApiKey::SaslHandshake, false) => self.handshake(call, frame),
@@ -98,11 +98,11 @@ impl Entrance {
                 let request: SaslAuthenticateRequest = call.request(frame)?;
                 Ok(self.message(Some(call), request.auth_bytes.0).await)
             }
-            (api, _) => Err(Refused::BeforeLogin(api)),
+            (api, _) => Err(RequestError::BeforeLogin(api)),
         }
     }
 
-    fn handshake(&mut self, call: Call, frame: Bytes) -> Result<Taken, Refused> {
+    fn handshake(&mut self, call: Call, frame: Bytes) -> Result<LoginOutcome, RequestError> {
         let request: SaslHandshakeRequest = call.request(frame)?;
         let offered = self.offered();
         let chosen = offered.iter().find(|mechanism| mechanism.name() == request.mechanism);
@@ -120,12 +120,12 @@ impl Entrance {
             Some(mechanism) => {
                 let (mechanism, raw) = (*mechanism, call.version == 0);
                 self.exchange = Some(Exchange { mechanism, login: Login::begin(mechanism), raw });
-                Ok(Taken::Answered(answer))
+                Ok(LoginOutcome::Answered(answer))
             }
             None => {
                 // Truncate the name, because it is untrusted input that is logged.
                 let named = request.mechanism.chars().take(LONGEST_SHOWN).collect();
-                Ok(Taken::Failed(Some(answer), LoginError::Mechanism(named)))
+                Ok(LoginOutcome::Failed(Some(answer), LoginError::Mechanism(named)))
             }
         }
     }
@@ -146,9 +146,9 @@ impl Entrance {
 
     /// Processes one message of the SASL mechanism. `call` is None if the message had no request
     /// header.
-    async fn message(&mut self, call: Option<Call>, message: Bytes) -> Taken {
+    async fn message(&mut self, call: Option<Call>, message: Bytes) -> LoginOutcome {
         let Some(Exchange { mechanism, login, raw }) = self.exchange.take() else {
-            return Taken::Failed(None, LoginError::TooMany);
+            return LoginOutcome::Failed(None, LoginError::TooMany);
         };
         let node = Arc::clone(&self.auth.node);
         // Check the throttle while holding the permit, so that concurrent password guesses are
@@ -158,18 +158,18 @@ impl Entrance {
         let peer = self.auth.session.peer.ip();
         if !attempts.may_try(peer, Instant::now()) {
             counters::login(mechanism.name(), "throttled");
-            return Taken::Failed(None, LoginError::TooMany);
+            return LoginOutcome::Failed(None, LoginError::TooMany);
         }
         let (login, step) = step(&node, login, message).await;
         let failed = |error: LoginError| {
             attempts.failed(peer, Instant::now());
             counters::login(mechanism.name(), "failed");
-            Taken::Failed(call.map(|call| refusal(call, mechanism)), error)
+            LoginOutcome::Failed(call.map(|call| refusal(call, mechanism)), error)
         };
         match step {
             Ok(Step::Asked(bytes)) => {
                 self.exchange = Some(Exchange { mechanism, login, raw });
-                Taken::Answered(said(call, bytes, Duration::ZERO))
+                LoginOutcome::Answered(said(call, bytes, Duration::ZERO))
             }
             Ok(Step::LoggedIn(principal, _)) if self.is_another(&principal) => {
                 failed(LoginError::OtherUser)
@@ -189,12 +189,12 @@ impl Entrance {
         session.origin == Origin::Login && session.principal != *principal
     }
 
-    fn let_in(&mut self, call: Option<Call>, principal: Principal, last: Vec<u8>) -> Taken {
+    fn let_in(&mut self, call: Option<Call>, principal: Principal, last: Vec<u8>) -> LoginOutcome {
         let lifetime = self.lifetime();
         let mut session = Session::new(principal, self.auth.session.peer, Origin::Login);
         session.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         self.auth.session = Arc::new(session.clone());
-        Taken::LoggedIn(said(call, last, lifetime.unwrap_or_default()), session)
+        LoginOutcome::LoggedIn(said(call, last, lifetime.unwrap_or_default()), session)
     }
 }
 

@@ -18,7 +18,7 @@ const FIRST: usize = 512;
 /// Maximum growth step in bytes of a small buffer. A larger buffer grows by its own size.
 const CHUNK: usize = 16 << 10;
 /// The most that a buffer grows by at once because of the previous frame.
-const MOST_PROVEN: usize = 1 << 20;
+const MAX_PREALLOCATION: usize = 1 << 20;
 
 /// A received request and its reservation in the shared memory pool.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         check_length(length, &self.buffer, policy)?;
         rate.allow(length);
         self.fill(LENGTH + length, &mut share, rate).await?;
-        self.proven = length.min(MOST_PROVEN);
+        self.proven = length.min(MAX_PREALLOCATION);
         Ok(Some(self.take(length, share)))
     }
 

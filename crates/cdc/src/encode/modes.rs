@@ -140,7 +140,7 @@ pub struct ValueModes {
 
 /// The keys that a pipeline taken over from Debezium must set, each with Debezium's or Connect's
 /// default.
-const STATED: [(&str, &str); 5] = [
+const REQUIRED_FORMAT_KEYS: [(&str, &str); 5] = [
     ("key.converter", JSON_CONVERTER),
     ("value.converter", JSON_CONVERTER),
     ("decimal.handling.mode", "precise"),
@@ -169,7 +169,7 @@ impl ValueModes {
         if converters.iter().all(|key| config.text(key).is_empty()) {
             return text_alone(config).map(|()| None);
         }
-        let missing: Vec<String> = STATED
+        let missing: Vec<String> = REQUIRED_FORMAT_KEYS
             .iter()
             .filter(|(key, _)| config.text(key).is_empty())
             .map(|(key, default)| format!("{key} (Debezium's default: {default})"))

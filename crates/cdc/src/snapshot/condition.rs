@@ -2,7 +2,7 @@
 
 /// The maximum length of a condition, in bytes. A signal's condition is stored in every offset
 /// while its snapshot runs.
-const LONGEST: usize = 4_000;
+const MAX_CONDITION_BYTES: usize = 4_000;
 
 /// Checks that a condition cannot escape its parentheses. The database checks its meaning.
 ///
@@ -12,7 +12,7 @@ const LONGEST: usize = 4_000;
 /// # Errors
 /// A description of the problem.
 pub fn check_condition(condition: &str) -> Result<(), &'static str> {
-    if condition.trim().is_empty() || condition.len() > LONGEST {
+    if condition.trim().is_empty() || condition.len() > MAX_CONDITION_BYTES {
         return Err("is empty or longer than 4000 bytes");
     }
     let (mut depth, mut quote, mut before) = (0_u32, None, ' ');

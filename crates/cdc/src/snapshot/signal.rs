@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::check_condition;
 
 /// The maximum size of a signal, in bytes.
-const LONGEST: usize = 1 << 20;
+const MAX_SIGNAL_BYTES: usize = 1 << 20;
 
 /// The action that a signal requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,8 +77,8 @@ impl Signal {
     /// Reads the value of a record.
     pub fn read(value: &[u8]) -> Self {
         let written = match value.len() {
-            ..=LONGEST => serde_json::from_slice(value).map_err(|error| error.to_string()),
-            _ => Err(format!("the record is longer than {LONGEST} bytes")),
+            ..=MAX_SIGNAL_BYTES => serde_json::from_slice(value).map_err(|error| error.to_string()),
+            _ => Err(format!("the record is longer than {MAX_SIGNAL_BYTES} bytes")),
         };
         match written {
             Ok(Written { id, kind, data }) => Self {

@@ -1,6 +1,8 @@
 //! Turns an operator's request for a snapshot into a record of the signals topic.
 
-use highwater_connector::{ConnectorError, ErrorKind, Generation, Order, OrderedWrite, Outcome};
+use highwater_connector::{
+    ActionWrite, ConnectorError, ErrorKind, Generation, OperatorAction, Outcome,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -23,7 +25,7 @@ impl Arguments {
     /// # Errors
     /// If they name no table, or the condition could leave its parentheses.
     pub fn read(
-        order: &Order,
+        order: &OperatorAction,
         check: fn(&str) -> Result<(), &'static str>,
     ) -> Result<Self, ConnectorError> {
         let arguments = Self::deserialize(&order.arguments).map_err(|error| {
@@ -62,7 +64,7 @@ fn signal(prefix: &str, mut signal: Value, mut answer: Value) -> Outcome {
     (signal["id"], answer["request"]) = (id.as_str().into(), id.as_str().into());
     let (topic, key, value) =
         (signals_topic(prefix), prefix.to_owned().into(), signal.to_string().into());
-    Outcome { writes: vec![OrderedWrite::Record { topic, key, value }], answer }
+    Outcome { writes: vec![ActionWrite::Record { topic, key, value }], answer }
 }
 
 /// Finds the table that `asked` names. `names` returns a table's exact name, its name without quotes,

@@ -16,7 +16,7 @@ use crate::CoordinatorError;
 use crate::state_topic::{StateEntry, StateTopic};
 
 /// Delay before retrying a failed load. The topic's partition may become available again.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The groups and offsets read from the topic.
 #[derive(Debug, Default)]
@@ -93,7 +93,7 @@ impl GroupRegistry {
                 }
                 Err(error) => tracing::error!(%error, "the task that loads consumer groups failed"),
             }
-            tokio::time::sleep(PATIENCE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 

@@ -45,7 +45,7 @@ pub(crate) struct State {
     /// Groups with offsets in an open transaction, by producer id.
     pub(crate) open: HashMap<i64, BTreeSet<String>>,
     /// Total resource use of all groups.
-    pub(crate) total: Extent,
+    pub(crate) total: ResourceUsage,
     joins: HashMap<Ticket, oneshot::Sender<JoinGroupResponse>>,
     syncs: HashMap<Ticket, oneshot::Sender<SyncGroupResponse>>,
     next_ticket: Ticket,
@@ -65,7 +65,7 @@ pub(crate) enum Phase {
 
 /// The resource use of one group or of all groups.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Extent {
+pub(crate) struct ResourceUsage {
     /// Approximate memory use in bytes.
     pub(crate) bytes: usize,
     pub(crate) members: usize,
@@ -73,7 +73,7 @@ pub(crate) struct Extent {
     pub(crate) offsets: usize,
 }
 
-impl Extent {
+impl ResourceUsage {
     /// Updates a total after one of its parts changed from `before` to `after`.
     fn replace(&mut self, before: Self, after: Self) {
         self.bytes = self.bytes - before.bytes + after.bytes;
@@ -91,7 +91,7 @@ pub(crate) struct Slot {
     /// when empty and without offsets, as in Apache Kafka.
     pub(crate) is_stored: bool,
     /// The group's current contribution to the total.
-    counted: Extent,
+    counted: ResourceUsage,
     due: Option<i64>,
 }
 
@@ -101,13 +101,13 @@ impl Slot {
             group,
             offsets: Offsets::default(),
             is_stored: false,
-            counted: Extent::default(),
+            counted: ResourceUsage::default(),
             due: None,
         }
     }
 
-    fn extent(&self, group_id: &str) -> Extent {
-        Extent {
+    fn extent(&self, group_id: &str) -> ResourceUsage {
+        ResourceUsage {
             bytes: self.group.memory() + self.offsets.bytes() + group_id.len(),
             members: self.group.members.len(),
             offsets: self.offsets.len(),
@@ -174,7 +174,7 @@ impl State {
     /// Removes a group from memory.
     pub(crate) fn forget(&mut self, group_id: &str) {
         let Some(slot) = self.slots.remove(group_id) else { return };
-        self.total.replace(slot.counted, Extent::default());
+        self.total.replace(slot.counted, ResourceUsage::default());
         if let Some(due) = slot.due {
             self.due.remove(&(due, group_id.to_owned()));
         }

@@ -31,14 +31,14 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// Maximum time that EndTxn waits for all markers. It then succeeds anyway, because the outcome is
 /// already durable. An earlier response would make the producer's next transaction hit a retriable
 /// error.
-const END_PATIENCE: Duration = Duration::from_secs(1);
+const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause before a write tries again to join a transaction whose state is changing.
 const JOIN_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Maximum time that a request waits for the state to load at startup before it gets a retriable
 /// error.
-const LOAD_PATIENCE: Duration = Duration::from_secs(1);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits and intervals of the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -198,7 +198,7 @@ impl TransactionCoordinator {
         if partitions.is_empty() {
             return Ok(());
         }
-        let deadline = Instant::now() + END_PATIENCE;
+        let deadline = Instant::now() + END_TIMEOUT;
         loop {
             match self.add_partitions(transactional_id, producer, partitions.clone()).await {
                 Err(ErrorCode::CONCURRENT_TRANSACTIONS) if Instant::now() < deadline => {
@@ -288,7 +288,7 @@ impl TransactionCoordinator {
     /// that time.
     pub async fn loaded(&self) {
         let mut loaded = self.shared.loaded.subscribe();
-        let _ = timeout(LOAD_PATIENCE, loaded.wait_for(|loaded| *loaded)).await;
+        let _ = timeout(LOAD_TIMEOUT, loaded.wait_for(|loaded| *loaded)).await;
     }
 
     async fn finish<T: Send + 'static>(
@@ -320,7 +320,7 @@ impl Shared {
     async fn write_markers(self: &Arc<Self>, entry: &Arc<Entry>, result: TransactionResult) {
         counters::ended(result);
         self.complete_later(entry);
-        let _ = timeout(END_PATIENCE, entry.completion()).await;
+        let _ = timeout(END_TIMEOUT, entry.completion()).await;
     }
 
     fn check_timeout(&self, timeout_ms: i32) -> Result<(), ErrorCode> {

@@ -25,7 +25,7 @@ pub(super) const DEFAULT_PRECISION: i64 = 64;
 
 /// Maximum number of nodes in a schema, counting each use of a named type. This bounds the time of
 /// a traversal.
-const LARGEST: usize = 100_000;
+const MAX_SCHEMA_NODES: usize = 100_000;
 /// Maximum nesting depth of a schema.
 const DEEPEST: usize = 100;
 
@@ -81,8 +81,9 @@ impl Node {
             size = size.saturating_add(part.size);
             depth = depth.max(part.depth + 1);
         }
-        if size > LARGEST || depth > DEEPEST {
-            let bounds = format!("{LARGEST} parts or is nested deeper than {DEEPEST} levels");
+        if size > MAX_SCHEMA_NODES || depth > DEEPEST {
+            let bounds =
+                format!("{MAX_SCHEMA_NODES} parts or is nested deeper than {DEEPEST} levels");
             return Err(DataError::unfit(format!("the Avro schema has more than {bounds}")));
         }
         Ok(Arc::new(Self { shape, schema, size, depth }))

@@ -15,7 +15,7 @@ use highwater_data::{
 };
 use serde_json::{Value as Json, json};
 
-use crate::registry::{Answer, Played};
+use crate::registry::{Answer, MockRegistry};
 
 /// Has as many characters as the mock's URL with a five-digit port, so Avro's lengths are equal.
 const RECORDED_URL: &str = "http://registry.test:1";
@@ -44,9 +44,9 @@ async fn write(converter: &Converter, name: &str) -> Result<Option<Vec<u8>>, Str
     written.map(|bytes| bytes.map(Vec::from)).map_err(|error| error.to_string())
 }
 
-async fn registry() -> (Played, String) {
+async fn registry() -> (MockRegistry, String) {
     let answers = vec![Answer::Say(200, r#"{"id":1}"#), Answer::Say(200, r#"{"id":2}"#)];
-    let registry = Played::start(answers, None).await;
+    let registry = MockRegistry::start(answers, None).await;
     let url = format!("http://127.0.0.1:{:05}", registry.port);
     (registry, url)
 }
@@ -57,7 +57,7 @@ fn converter(class: &str, options: &[(&str, &str)]) -> Converter {
 }
 
 /// Returns each registration. A schema is compared by meaning, since Java omits inherited namespaces.
-fn registered(registry: &Played) -> Vec<(String, Json)> {
+fn registered(registry: &MockRegistry) -> Vec<(String, Json)> {
     let parse = |request: &String| {
         let body: Json = serde_json::from_str(request.split_once("\r\n\r\n").unwrap().1).unwrap();
         let schema = serde_json::from_str(body["schema"].as_str().unwrap()).unwrap();

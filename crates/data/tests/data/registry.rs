@@ -22,12 +22,12 @@ pub(crate) enum Answer {
 }
 
 /// A mock schema registry that records the text of each request.
-pub(crate) struct Played {
+pub(crate) struct MockRegistry {
     pub(crate) port: u16,
     pub(crate) asked: Arc<Mutex<Vec<String>>>,
 }
 
-impl Played {
+impl MockRegistry {
     pub(crate) async fn start(answers: Vec<Answer>, tls: Option<TlsAcceptor>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -106,7 +106,7 @@ fn row() -> SchemaAndValue {
 
 #[tokio::test]
 async fn schema_is_registered_once_and_its_id_prefixes_each_value() {
-    let registry = Played::start(vec![Answer::Say(200, r#"{"id":258}"#)], None).await;
+    let registry = MockRegistry::start(vec![Answer::Say(200, r#"{"id":258}"#)], None).await;
     let converter = registry.converter(&[
         ("basic.auth.credentials.source", "USER_INFO"),
         ("basic.auth.user.info", "ann:secret"),
@@ -138,7 +138,8 @@ async fn schema_is_registered_once_and_its_id_prefixes_each_value() {
 
 #[tokio::test]
 async fn schema_is_looked_up_by_subject_without_auto_registration() {
-    let registry = Played::start(vec![Answer::Say(200, r#"{"id":1,"version":2}"#)], None).await;
+    let registry =
+        MockRegistry::start(vec![Answer::Say(200, r#"{"id":1,"version":2}"#)], None).await;
     let options = registry.options(&[("auto.register.schemas", "false")]);
     let converter = Converter::new("Avro", &options, Role::Key).unwrap();
     let SchemaAndValue { schema, value } = row();
@@ -149,7 +150,7 @@ async fn schema_is_looked_up_by_subject_without_auto_registration() {
 #[tokio::test]
 async fn schema_is_fetched_once_per_id() {
     let answer = r#"{"schema":"{\"type\":\"record\",\"name\":\"Row\",\"namespace\":\"shop\",\"fields\":[{\"name\":\"id\",\"type\":\"int\"}]}"}"#;
-    let registry = Played::start(vec![Answer::Say(200, answer)], None).await;
+    let registry = MockRegistry::start(vec![Answer::Say(200, answer)], None).await;
     let converter = registry.converter(&[]);
     for _ in 0..3 {
         let read = converter.read(Some(&Bytes::from_static(b"\0\0\0\x01\x02\x0e"))).await;
@@ -167,7 +168,7 @@ async fn schema_is_fetched_once_per_id() {
 #[tokio::test]
 async fn registry_rejection_is_reported_and_not_retried() {
     let body = r#"{"error_code":409,"message":"incompatible with\nan earlier schema"}"#;
-    let registry = Played::start(vec![Answer::Say(409, body)], None).await;
+    let registry = MockRegistry::start(vec![Answer::Say(409, body)], None).await;
     let SchemaAndValue { schema, value } = row();
     let refused = registry.converter(&[]).write("a", schema.as_ref(), &value).await.unwrap_err();
     assert_eq!(refused.code(), "SCHEMA_REGISTRY_REFUSED");
@@ -181,13 +182,15 @@ async fn registry_rejection_is_reported_and_not_retried() {
 #[tokio::test]
 async fn unavailable_registry_is_retried() {
     let busy = Answer::Say(503, "busy");
-    let registry =
-        Played::start(vec![busy.clone(), busy.clone(), Answer::Say(200, r#"{"id":1}"#)], None)
-            .await;
+    let registry = MockRegistry::start(
+        vec![busy.clone(), busy.clone(), Answer::Say(200, r#"{"id":1}"#)],
+        None,
+    )
+    .await;
     let SchemaAndValue { schema, value } = row();
     assert!(registry.converter(&[]).write("a", schema.as_ref(), &value).await.is_ok());
     assert_eq!(registry.asked.lock().len(), 3);
-    let registry = Played::start(vec![busy], None).await;
+    let registry = MockRegistry::start(vec![busy], None).await;
     let failed =
         registry.converter(&[("max.retries", "2")]).write("a", schema.as_ref(), &value).await;
     assert_eq!(failed.unwrap_err().code(), "SCHEMA_REGISTRY_UNREACHABLE");
@@ -196,7 +199,7 @@ async fn unavailable_registry_is_retried() {
 
 #[tokio::test]
 async fn timeouts_and_connection_failures_are_reported() {
-    let registry = Played::start(vec![Answer::Silence], None).await;
+    let registry = MockRegistry::start(vec![Answer::Silence], None).await;
     let converter = registry.converter(&[("http.read.timeout.ms", "50"), ("max.retries", "1")]);
     let began = Instant::now();
     let failed = converter.read(Some(&Bytes::from_static(b"\0\0\0\0\x01"))).await.unwrap_err();
@@ -214,7 +217,7 @@ async fn timeouts_and_connection_failures_are_reported() {
 
 #[tokio::test]
 async fn second_url_is_used_when_the_first_is_unreachable() {
-    let registry = Played::start(vec![Answer::Say(200, r#"{"id":1}"#)], None).await;
+    let registry = MockRegistry::start(vec![Answer::Say(200, r#"{"id":1}"#)], None).await;
     let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let urls = format!("http://127.0.0.1:{gone}, http://127.0.0.1:{}/", registry.port);
     let converter = registry.converter(&[("schema.registry.url", &urls), ("max.retries", "0")]);
@@ -226,7 +229,7 @@ async fn second_url_is_used_when_the_first_is_unreachable() {
 async fn tls_registry_needs_a_trusted_certificate() {
     let made = Certificate::self_signed(&["localhost"]);
     let acceptor = TlsAcceptor::from(made.server_config());
-    let registry = Played::start(vec![Answer::Say(200, r#"{"id":1}"#)], Some(acceptor)).await;
+    let registry = MockRegistry::start(vec![Answer::Say(200, r#"{"id":1}"#)], Some(acceptor)).await;
     let folder = tempfile::tempdir().unwrap();
     let SchemaAndValue { schema, value } = row();
     let other = Certificate::self_signed(&["localhost"]);

@@ -16,7 +16,7 @@ use crate::output::{self, Progress, Report};
 use crate::server::{backed_up, exit_of, failed, restored};
 
 /// Interval at which the progress of a copy is polled.
-const ASK: Duration = Duration::from_millis(300);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `highwater backup`.
 pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CliError> {
@@ -114,7 +114,7 @@ async fn here(
                 shown.end();
                 return done?.map_err(|error| failed(&error));
             }
-            () = tokio::time::sleep(ASK) => shown.say(&how_far(progress.done(), progress.total())),
+            () = tokio::time::sleep(PROGRESS_INTERVAL) => shown.say(&how_far(progress.done(), progress.total())),
         }
     }
 }
@@ -125,7 +125,7 @@ async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CliErro
     api.call(Method::POST, &path, Some(body)).await?;
     let mut shown = Progress::new();
     loop {
-        tokio::time::sleep(ASK).await;
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
         let job = api.get(&path).await?;
         let bytes = |key: &str| job[key].as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
         match job["state"].as_str() {

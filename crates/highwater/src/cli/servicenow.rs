@@ -7,8 +7,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use highwater_connector::{
-    AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Fate, Problem, SinkConnector as _,
-    SourceConnector as _,
+    AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Problem, PropertyOutcome,
+    SinkConnector as _, SourceConnector as _,
 };
 use highwater_servicenow::cutover::{Check, Report};
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluent};
@@ -60,7 +60,8 @@ fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), Cl
         CliError::usage(format!("{} cannot be translated: {why}", file.display()))
     })?;
     translation::print(&old.name, &new)?;
-    new.with(Fate::Dropped).for_each(|line| output::note(&format!("not needed: {}", line.key)));
+    new.with(PropertyOutcome::Dropped)
+        .for_each(|line| output::note(&format!("not needed: {}", line.key)));
     translation::complete("SNOW_TRANSLATION_INCOMPLETE", &new, problems(new.config.clone()))
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Fate, Problem, Translated, Translation};
+use highwater_connector::{Problem, PropertyOutcome, Translated, Translation};
 use serde_json::json;
 
 use crate::error::{CliError, Exit, listed};
@@ -57,8 +57,9 @@ pub(crate) fn complete(
 ) -> Result<(), CliError> {
     refused
         .retain(|problem| !new.config.get(&problem.key).is_some_and(|value| is_reference(value)));
-    let manual =
-        new.with(Fate::Manual).map(|line| Problem::new(&line.key, format!("({})", line.note)));
+    let manual = new
+        .with(PropertyOutcome::Manual)
+        .map(|line| Problem::new(&line.key, format!("({})", line.note)));
     let left: Vec<Problem> = manual.chain(refused).collect();
     if left.is_empty() {
         return Ok(());

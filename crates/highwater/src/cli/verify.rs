@@ -1,7 +1,7 @@
 //! `highwater verify`: compares the tables of two databases, and prints the keys that differ.
 
 use highwater_verify::{
-    Cause, Database, Difference, Engine, Listed, Options, TableReport, Verdict,
+    Cause, Database, Difference, DifferenceKind, Engine, Listed, Options, TableReport,
 };
 use serde_json::{Map, Value, json};
 
@@ -142,7 +142,7 @@ fn table_json(report: &TableReport) -> Value {
         "abandoned": report.is_abandoned,
         "error": report.error.as_ref().map(|it| json!({ "code": it.code, "what": it.what })),
     });
-    for (verdict, count) in Verdict::ALL.into_iter().zip(report.counts) {
+    for (verdict, count) in DifferenceKind::ALL.into_iter().zip(report.counts) {
         table[verdict.name()] = count.to_string().into();
     }
     table["keys"] = report.differences.iter().map(key).collect();
@@ -151,7 +151,8 @@ fn table_json(report: &TableReport) -> Value {
 
 fn text(reports: &[TableReport]) -> String {
     let row = |report: &TableReport| {
-        let counts = Verdict::ALL.into_iter().zip(report.counts).filter(|(_, count)| *count > 0);
+        let counts =
+            DifferenceKind::ALL.into_iter().zip(report.counts).filter(|(_, count)| *count > 0);
         let counts: Vec<_> = counts
             .map(|(it, count)| format!("{} {}", grouped(&count.to_string()), it.name()))
             .collect();

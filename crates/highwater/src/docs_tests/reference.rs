@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use highwater_cdc::debezium::keys::{IGNORED, Ignored, RESTRICTED, Restricted, unimplemented};
 use highwater_connector::{ConfigKey, SinkConnector as _, SourceConnector as _};
 use highwater_log::{TOPIC_SETTINGS, TopicSetting};
-use highwater_worker::{CLIENT_SETTINGS, ClientSettings, Fate};
+use highwater_worker::{CLIENT_SETTINGS, ClientSettings, OverrideHandling};
 
 use super::key_tables::{IGNORED_PREFIX, defaults_table, group_names, is_listed, table, without};
 
@@ -70,7 +70,7 @@ fn is_sorted(client: &str, setting: &str) -> bool {
 }
 
 /// Returns the table of Kafka client settings that have no effect, or of those that are rejected.
-fn client_table(fate: Fate) -> String {
+fn client_table(fate: OverrideHandling) -> String {
     let coded = |texts: &[&str]| {
         let code =
             |text: &&str| if text.is_empty() { "empty".to_owned() } else { format!("`{text}`") };
@@ -86,10 +86,12 @@ fn client_table(fate: Fate) -> String {
     };
     let rows: String = CLIENT_SETTINGS.iter().filter(|group| group.fate == fate).map(row).collect();
     let head = match fate {
-        Fate::WithoutEffect => {
+        OverrideHandling::WithoutEffect => {
             "| setting | clients | values that match the actual behavior | why it has no effect |"
         }
-        Fate::Refused => "| setting | clients | accepted values | why other values are rejected |",
+        OverrideHandling::Refused => {
+            "| setting | clients | accepted values | why other values are rejected |"
+        }
     };
     format!("{head}\n|---|---|---|---|\n{rows}")
 }
@@ -99,8 +101,9 @@ fn client_overrides_reference_matches_the_code() {
     let page = page().with_file_name("client-overrides.md");
     let text = std::fs::read_to_string(&page).expect("the reference is there");
     let fresh = with_section(&text, "honoured", &honoured_table());
-    let fresh = with_section(&fresh, "without effect", &client_table(Fate::WithoutEffect));
-    let fresh = with_section(&fresh, "refused", &client_table(Fate::Refused));
+    let fresh =
+        with_section(&fresh, "without effect", &client_table(OverrideHandling::WithoutEffect));
+    let fresh = with_section(&fresh, "refused", &client_table(OverrideHandling::Refused));
     holds(&page, &fresh);
 }
 

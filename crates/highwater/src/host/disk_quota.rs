@@ -9,7 +9,7 @@ use highwater_log::Log;
 use super::checks;
 
 /// Interval at which the volume's size is checked.
-const LOOK: Duration = Duration::from_secs(10);
+const VOLUME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Minimum quota in bytes. Less would not hold even the server's internal topics.
 const LEAST: u64 = 1 << 20;
@@ -52,7 +52,7 @@ impl DiskQuota {
 
     /// Updates the log's limit whenever the volume grows or shrinks. Never returns.
     pub(crate) async fn follow(self, log: Log, data_dir: PathBuf) {
-        let mut looks = tokio::time::interval(LOOK);
+        let mut looks = tokio::time::interval(VOLUME_CHECK_INTERVAL);
         loop {
             looks.tick().await;
             match self.bytes(&data_dir) {

@@ -10,13 +10,13 @@ use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_access::{
-    Access, Authorization, Certificate, Operation, Pass, Principal, SubjectRules,
+    Access, Authorization, Certificate, Operation, Principal, Session, SubjectRules,
 };
 use highwater_worker::{Caller, ON_BEHALF_OF};
 use metrics::{counter, describe_counter};
 use tokio::sync::Semaphore;
 
-use super::roles::{self, Asked, Target};
+use super::roles::{self, RequiredAccess, Target};
 use super::tickets::Tickets;
 use crate::error::http_error;
 
@@ -45,7 +45,7 @@ pub(crate) fn describe_metrics() {
 
 /// The identity of an admitted request.
 pub(crate) struct Admitted {
-    pub(crate) pass: Pass,
+    pub(crate) pass: Session,
     /// The user to name when the request is forwarded. Set only if the request has no
     /// `Authorization` header.
     pub(crate) caller: Option<Caller>,
@@ -150,13 +150,13 @@ impl IntoResponse for Denial {
 }
 
 /// The parts of a request that the access check uses.
-pub(crate) struct Asking {
+pub(crate) struct AccessRequest {
     method: Method,
     path: String,
-    asked: Asked,
+    asked: RequiredAccess,
     pub(crate) authorization: Option<HeaderValue>,
     /// The visitor for whom the console calls. A client cannot set a request's extensions.
-    visitor: Option<Pass>,
+    visitor: Option<Session>,
     /// The header that names the user for whom another server forwards the request.
     behalf: Option<HeaderValue>,
     peer: SocketAddr,
@@ -166,11 +166,11 @@ pub(crate) struct Asking {
     pub(crate) ticket: Option<String>,
 }
 
-impl Asking {
+impl AccessRequest {
     /// Returns the name of the stream if the request opens one.
     pub(crate) fn stream(&self) -> Option<&str> {
         match &self.asked {
-            Asked::Right(Operation::Read, Target::Stream(name)) => Some(name),
+            RequiredAccess::Right(Operation::Read, Target::Stream(name)) => Some(name),
             _ => None,
         }
     }
@@ -213,12 +213,12 @@ impl HttpAccess {
 
     /// Authenticates and authorizes a request. Returns its identity, or `None` for a route that
     /// needs no login.
-    pub(crate) async fn admit(&self, request: Asking) -> Result<Option<Admitted>, Denial> {
-        if request.asked == Asked::Nothing {
+    pub(crate) async fn admit(&self, request: AccessRequest) -> Result<Option<Admitted>, Denial> {
+        if request.asked == RequiredAccess::Nothing {
             return Ok(None);
         }
         let pass = self.who(&request).await?;
-        let Asked::Right(operation, target) = &request.asked else {
+        let RequiredAccess::Right(operation, target) = &request.asked else {
             return Ok(Some(Admitted { pass, caller: None }));
         };
         let who = pass.principal().clone();
@@ -237,13 +237,14 @@ impl HttpAccess {
 
     /// Authenticates a request. Headers take precedence over the connection's certificate, because
     /// a worker forwards other users' requests.
-    pub(crate) async fn who(&self, request: &Asking) -> Result<Pass, Denial> {
+    pub(crate) async fn who(&self, request: &AccessRequest) -> Result<Session, Denial> {
         if let Some((ticket, stream)) = request.ticket.as_deref().zip(request.stream()) {
             let pass = self.tickets.redeem(ticket, stream, Instant::now());
             count("ticket", if pass.is_some() { "done" } else { "failed" });
             return pass.ok_or(Denial::TicketInvalid);
         }
-        if let Some(pass) = request.visitor.clone().or_else(|| Pass::of_everybody(&self.access)) {
+        if let Some(pass) = request.visitor.clone().or_else(|| Session::of_everybody(&self.access))
+        {
             return Ok(pass);
         }
         match (&request.behalf, &request.authorization) {
@@ -260,7 +261,7 @@ impl HttpAccess {
         &self,
         name: &HeaderValue,
         certificate: Option<&Certificate>,
-    ) -> Result<Pass, Denial> {
+    ) -> Result<Session, Denial> {
         let server = certificate.and_then(|it| self.subjects.user(&it.subject));
         let is_one = |server: &String| {
             self.servers.contains(server) && !self.access.is_gone(&Principal::user(server))
@@ -285,16 +286,16 @@ impl HttpAccess {
             return Err(Denial::Failed);
         }
         count("certificate", "done");
-        Ok(Pass::of_certificate(&self.access, user, certificate.map_or(0, |it| it.ends)))
+        Ok(Session::of_certificate(&self.access, user, certificate.map_or(0, |it| it.ends)))
     }
 
-    fn certified(&self, certificate: Option<&Certificate>) -> Result<Pass, Denial> {
+    fn certified(&self, certificate: Option<&Certificate>) -> Result<Session, Denial> {
         let Certificate { subject, ends } = certificate.ok_or(Denial::NoLogin)?;
         let user = self.subjects.user(subject).map(|name| Principal::user(&name));
         match user.filter(|user| !self.access.is_gone(user)) {
             Some(user) => {
                 count("certificate", "done");
-                Ok(Pass::of_certificate(&self.access, user, *ends))
+                Ok(Session::of_certificate(&self.access, user, *ends))
             }
             None => {
                 count("certificate", "failed");
@@ -304,7 +305,7 @@ impl HttpAccess {
         }
     }
 
-    async fn logged_in(&self, header: &[u8], peer: SocketAddr) -> Result<Pass, Denial> {
+    async fn logged_in(&self, header: &[u8], peer: SocketAddr) -> Result<Session, Denial> {
         let said = Authorization::parse(header);
         let scheme = said.as_ref().map_or("basic", Authorization::scheme);
         // Check the throttle while holding the permit, so that concurrent attempts cannot bypass
@@ -316,10 +317,10 @@ impl HttpAccess {
             return Err(Denial::Throttled);
         }
         let who = match said {
-            Ok(Authorization::Bearer(token)) => Pass::of_token(&self.access, &token),
+            Ok(Authorization::Bearer(token)) => Session::of_token(&self.access, &token),
             Ok(Authorization::Basic(name, password)) => {
                 let access = Arc::clone(&self.access);
-                let checking = move || Pass::of_password(&access, &name, &password);
+                let checking = move || Session::of_password(&access, &name, &password);
                 tokio::task::spawn_blocking(checking).await.ok().flatten()
             }
             Err(_) => None,
@@ -339,7 +340,7 @@ impl HttpAccess {
 
 /// Returns the user of a request that has no `Authorization` header. A forwarding worker cannot
 /// pass on the connection's identity, so it needs the name.
-fn caller(who: Principal, request: &Asking) -> Option<Caller> {
+fn caller(who: Principal, request: &AccessRequest) -> Option<Caller> {
     match who {
         Principal::User(name) if request.authorization.is_none() => Some(Caller(name.to_string())),
         _ => None,

@@ -13,7 +13,7 @@ use super::user_store::UserStore;
 use crate::error::CliError;
 
 /// Interval at which the users file and TLS files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) const FORWARD_USERS: &str = "worker.forward_users";
 
@@ -171,7 +171,7 @@ impl OpenHttpSecurity {
     pub(crate) async fn follow(self) {
         let this = Arc::new(self);
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let guard = Arc::clone(&this);
             // The files may be on a slow disk.
             let _ = tokio::task::spawn_blocking(move || guard.look()).await;

@@ -13,7 +13,7 @@ use super::user_store::UserStore;
 use crate::error::CliError;
 
 /// Interval at which the TLS files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the configuration keys for the Kafka listener's security.
 pub(crate) fn keys() -> Vec<ConfigKey> {
@@ -213,7 +213,7 @@ impl OpenKafkaSecurity {
             let tls = tls.clone();
             // The files may be on a slow disk.
             let _ = tokio::task::spawn_blocking(move || tls.look()).await;
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
         }
     }
 

@@ -11,7 +11,7 @@ use metrics::{Unit, describe_gauge, gauge};
 use crate::error::CliError;
 
 /// Time before a certificate expires at which the doctor starts to warn, in seconds.
-const SOON: i64 = 21 * 24 * 60 * 60;
+const EXPIRY_WARNING_SECONDS: i64 = 21 * 24 * 60 * 60;
 
 /// A listener that can use TLS. Determines the names of its keys, flags and metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -189,7 +189,7 @@ fn ending(flag: &'static str, ends: i64, now: i64) -> Option<Finding> {
             "clients reject an expired \
              certificate",
         ),
-        1..=SOON => (
+        1..=EXPIRY_WARNING_SECONDS => (
             Severity::Warning,
             format!("the certificate expires at {day}"),
             "clients reject the certificate after it expires",
@@ -211,8 +211,8 @@ mod tests {
             let at = 1_000_000_000;
             ending("--kafka-tls-cert", at + left, at).map(|finding| finding.severity)
         };
-        assert_eq!(found(SOON + 1), None);
-        assert_eq!(found(SOON), Some(Severity::Warning));
+        assert_eq!(found(EXPIRY_WARNING_SECONDS + 1), None);
+        assert_eq!(found(EXPIRY_WARNING_SECONDS), Some(Severity::Warning));
         assert_eq!(found(0), Some(Severity::Error));
     }
 }

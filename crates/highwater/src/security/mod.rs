@@ -11,7 +11,7 @@ pub(crate) mod tickets;
 pub(crate) mod user_store;
 mod visibility;
 
-pub(crate) use access::{Asking, HttpAccess};
+pub(crate) use access::{AccessRequest, HttpAccess};
 pub(crate) use http::{FORWARD_USERS, HttpSecurity, OpenHttpSecurity};
 pub(crate) use kafka::{KafkaSecurity, OpenKafkaSecurity};
 pub(crate) use origin_check::Refusal;

@@ -4,11 +4,11 @@
 //! requires an administrator. A new route is therefore closed by default.
 
 use axum::http::Method;
-use highwater_access::{Operation, Pass, Resource};
+use highwater_access::{Operation, Resource, Session};
 
 /// The access that a request requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum RequiredAccess {
     /// No authentication is required.
     Nothing,
     /// A login. The handler checks the grants, because the path does not name the resource.
@@ -49,7 +49,7 @@ impl Target {
 
 /// Returns whether a user sees the row data in errors. One message can quote any table, so no grant on a
 /// single topic or table is enough.
-pub(crate) fn sees_row_data(pass: &Pass) -> bool {
+pub(crate) fn sees_row_data(pass: &Session) -> bool {
     pass.sight().is_none()
 }
 
@@ -64,22 +64,22 @@ pub(super) fn segments(path: &str) -> Vec<String> {
 }
 
 /// Returns the access that a request requires. `upgrade` is true for a WebSocket handshake.
-pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
+pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAccess {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
     let looks = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     let (operation, target) = match segments.as_slice() {
         ["highwater", "v1", "health", "live" | "ready"] if looks && !upgrade => {
-            return Asked::Nothing;
+            return RequiredAccess::Nothing;
         }
         ["services", "v2", "stream", name] => stream(method, name, upgrade),
         // WebSockets carry records, so an upgrade on any other route requires an administrator.
         _ if upgrade => (Operation::ClusterAction, Target::Server),
         // The console identifies its visitor itself, and its REST calls are checked here.
-        ["console", ..] if path.starts_with("/console") => return Asked::Nothing,
-        ["highwater", "v1", "ticket"] => return Asked::Login,
+        ["console", ..] if path.starts_with("/console") => return RequiredAccess::Nothing,
+        ["highwater", "v1", "ticket"] => return RequiredAccess::Login,
         ["highwater", "v1", "topics"] | ["highwater", "v1", "overview", "granted"] if looks => {
-            return Asked::Login;
+            return RequiredAccess::Login;
         }
         ["highwater", "v1", "topics", name, ..] if looks => {
             (Operation::Read, Target::Topic((*name).to_owned()))
@@ -112,7 +112,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> Asked {
         _ if looks => (Operation::Describe, Target::Server),
         _ => (Operation::ClusterAction, Target::Server),
     };
-    Asked::Right(operation, target)
+    RequiredAccess::Right(operation, target)
 }
 
 fn stream(method: &Method, name: &str, upgrade: bool) -> (Operation, Target) {
@@ -265,14 +265,14 @@ mod tests {
         ("POST", "", Admin),
     ];
 
-    fn of(method: &str, path: &str) -> Asked {
+    fn of(method: &str, path: &str) -> RequiredAccess {
         let upgrade = method == "UPGRADE";
         let method = if upgrade { Method::GET } else { method.parse().unwrap() };
         asked(&method, path, upgrade)
     }
 
-    fn may(role: Option<Role>, asked: &Asked) -> bool {
-        let Asked::Right(operation, target) = asked else { return true };
+    fn may(role: Option<Role>, asked: &RequiredAccess) -> bool {
+        let RequiredAccess::Right(operation, target) = asked else { return true };
         let user = User {
             name: "u".to_owned(),
             role,
@@ -295,7 +295,7 @@ mod tests {
     fn every_route_requires_its_listed_role() {
         for (method, path, least) in TABLE {
             let asked = of(method, path);
-            assert_eq!(asked == Asked::Nothing, *least == Everybody, "{method} {path}");
+            assert_eq!(asked == RequiredAccess::Nothing, *least == Everybody, "{method} {path}");
             let roles = [
                 (None, Everybody),
                 (Some(Role::View), View),
@@ -313,7 +313,7 @@ mod tests {
         let access = Access::open();
         let everybody = access.everybody().unwrap();
         for (method, path, _) in TABLE {
-            let Asked::Right(operation, target) = of(method, path) else { continue };
+            let RequiredAccess::Right(operation, target) = of(method, path) else { continue };
             assert!(access.allow(&everybody, operation, target.resource()), "{method} {path}");
         }
     }
@@ -329,7 +329,7 @@ mod tests {
         };
         let users = Users::new([user("alter connector a-b")]);
         let may = |path: &str| {
-            let Asked::Right(operation, target) = of("PUT", path) else { return true };
+            let RequiredAccess::Right(operation, target) = of("PUT", path) else { return true };
             users.allow(&Principal::user("u"), operation, target.resource())
         };
         assert!(may("/connectors/a%2Db/pause") && !may("/connectors/a%2Dc/pause"));
@@ -347,6 +347,9 @@ mod tests {
     #[test]
     fn snapshots_need_a_grant_on_their_connector() {
         let asked = asked(&Method::POST, "/highwater/v1/connectors/c/snapshots", false);
-        assert_eq!(asked, Asked::Right(Operation::AlterConfigs, Target::Connector("c".to_owned())));
+        assert_eq!(
+            asked,
+            RequiredAccess::Right(Operation::AlterConfigs, Target::Connector("c".to_owned()))
+        );
     }
 }

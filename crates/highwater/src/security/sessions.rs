@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use highwater_access::{Pass, Token};
+use highwater_access::{Session, Token};
 use parking_lot::Mutex;
 use ring::hmac;
 
@@ -17,7 +17,7 @@ const MAX_PER_USER: usize = 20;
 
 /// The sessions of this server. They hold no password, and a restart ends them.
 pub(crate) struct Sessions {
-    open: Mutex<HashMap<String, (Pass, Instant)>>,
+    open: Mutex<HashMap<String, (Session, Instant)>>,
     form_key: hmac::Key,
 }
 
@@ -33,7 +33,7 @@ impl Sessions {
     }
 
     /// Starts a session and returns its secret.
-    pub(crate) fn start(&self, pass: Pass, now: Instant) -> Option<String> {
+    pub(crate) fn start(&self, pass: Session, now: Instant) -> Option<String> {
         let mut open = self.open.lock();
         open.retain(|_, (_, ends)| *ends > now);
         let own = open.iter().filter(|(_, (other, _))| other.principal() == pass.principal());
@@ -47,7 +47,7 @@ impl Sessions {
     }
 
     /// Returns a session's login, unless the session, the user or the credential has ended.
-    pub(crate) fn find(&self, secret: &str, now: Instant) -> Option<Pass> {
+    pub(crate) fn find(&self, secret: &str, now: Instant) -> Option<Session> {
         let (pass, ends) = self.open.lock().get(secret)?.clone();
         (ends > now && pass.holds()).then_some(pass)
     }
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_session_ends_by_age_logout_or_newer_logins() {
         let (sessions, now) = (Sessions::new().unwrap(), Instant::now());
-        let pass = Pass::of_everybody(&Arc::new(Access::open())).unwrap();
+        let pass = Session::of_everybody(&Arc::new(Access::open())).unwrap();
         let start =
             |second| sessions.start(pass.clone(), now + Duration::from_secs(second)).unwrap();
         let secrets: Vec<_> = (0..=MAX_PER_USER as u64).map(start).collect();

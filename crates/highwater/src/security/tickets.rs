@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use highwater_access::{Pass, Token};
+use highwater_access::{Session, Token};
 use parking_lot::Mutex;
 
 /// Lifetime of a ticket. It is short because a ticket appears in a URL, and so in proxy logs.
@@ -14,7 +14,7 @@ pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const MAX_PER_USER: usize = 10_000;
 
 struct Ticket {
-    pass: Pass,
+    pass: Session,
     stream: String,
     expires: Instant,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
 
 impl Tickets {
     /// Returns a new ticket, or `None` if the user has too many.
-    pub(crate) fn issue(&self, pass: Pass, stream: &str, now: Instant) -> Option<String> {
+    pub(crate) fn issue(&self, pass: Session, stream: &str, now: Instant) -> Option<String> {
         let mut tickets = self.0.lock();
         tickets.retain(|_, ticket| ticket.expires > now);
         let own = tickets.values().filter(|it| it.pass.principal() == pass.principal());
@@ -39,7 +39,7 @@ impl Tickets {
     }
 
     /// Uses up a ticket, and returns its user's login if the ticket opens `stream`.
-    pub(crate) fn redeem(&self, secret: &str, stream: &str, now: Instant) -> Option<Pass> {
+    pub(crate) fn redeem(&self, secret: &str, stream: &str, now: Instant) -> Option<Session> {
         let ticket = self.0.lock().remove(secret)?;
         let is_valid = ticket.expires > now && ticket.stream == stream && ticket.pass.holds();
         is_valid.then_some(ticket.pass)
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn a_ticket_opens_its_own_stream_once_and_expires() {
         let (tickets, now) = (Tickets::default(), Instant::now());
-        let pass = Pass::of_everybody(&Arc::new(Access::open())).unwrap();
+        let pass = Session::of_everybody(&Arc::new(Access::open())).unwrap();
         let issue = || tickets.issue(pass.clone(), "shop", now).unwrap();
         let ticket = issue();
         assert!(tickets.redeem(&ticket, "shop", now + LIFETIME / 2).is_some());

@@ -4,7 +4,7 @@
 //! description includes its configuration, so their contents need a second check.
 
 use axum::http::Method;
-use highwater_access::{Operation, Pass, Resource, is_internal};
+use highwater_access::{Operation, Resource, Session, is_internal};
 use serde_json::{Value, json};
 
 use super::roles::{ANY, segments};
@@ -23,12 +23,12 @@ pub(crate) enum Listing {
 }
 
 /// Returns true if the user may describe every connector and stream.
-pub(crate) fn sees_all_parts(pass: &Pass) -> bool {
+pub(crate) fn sees_all_parts(pass: &Session) -> bool {
     [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
 }
 
 /// The names and sizes of the server's own topics belong to the cluster.
-fn describes(pass: &Pass, resource: Resource<'_>) -> bool {
+fn describes(pass: &Session, resource: Resource<'_>) -> bool {
     matches!(resource, Resource::Topic(name) if is_internal(name))
         || pass.allows(Operation::Describe, resource)
 }
@@ -55,7 +55,7 @@ impl Listing {
     }
 
     /// Returns true if the user may see everything that the response can contain.
-    pub(crate) fn is_open_to(&self, pass: &Pass) -> bool {
+    pub(crate) fn is_open_to(&self, pass: &Session) -> bool {
         let configures = |resource| pass.allows(Operation::DescribeConfigs, resource);
         match self {
             Self::Connector(name) => configures(Resource::Connector(name)),
@@ -69,7 +69,7 @@ impl Listing {
     ///
     /// # Errors
     /// If a body that should be JSON is not.
-    pub(crate) fn filter(&self, body: &str, pass: &Pass) -> serde_json::Result<String> {
+    pub(crate) fn filter(&self, body: &str, pass: &Session) -> serde_json::Result<String> {
         if *self == Self::Metrics {
             return Ok(body
                 .split_inclusive('\n')
@@ -121,7 +121,7 @@ fn retain(document: &mut Value, pointer: &str, keep: impl Fn(&Value) -> bool) {
     _ = retain_mut(document, pointer, keep);
 }
 
-fn filter_connectors(document: &mut Value, pass: &Pass) {
+fn filter_connectors(document: &mut Value, pass: &Session) {
     retain(document, "", |name| describes(pass, Resource::Connector(text(name))));
     let Value::Object(expanded) = document else { return };
     expanded.retain(|name, _| describes(pass, Resource::Connector(name)));
@@ -131,7 +131,7 @@ fn filter_connectors(document: &mut Value, pass: &Pass) {
 }
 
 /// Empties the `config` of a description or of each task. Kafka Connect's clients require the field.
-fn hide_configs(document: &mut Value, connector: &str, pass: &Pass) {
+fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
     if let Value::Array(tasks) = document {
         tasks.iter_mut().for_each(|task| hide_configs(task, connector, pass));
     } else if let Some(config) = document.get_mut("config")
@@ -142,7 +142,7 @@ fn hide_configs(document: &mut Value, connector: &str, pass: &Pass) {
 }
 
 /// Keeps only the details that the stream's status shows too. The error of an unreadable stream is one.
-fn hide_stream_details(item: &mut Value, pass: &Pass) {
+fn hide_stream_details(item: &mut Value, pass: &Session) {
     let is_open = item["status"] == "unreadable"
         || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
     if let Some(Value::Object(details)) = item.get_mut("details").filter(|_| !is_open) {
@@ -150,7 +150,7 @@ fn hide_stream_details(item: &mut Value, pass: &Pass) {
     }
 }
 
-fn filter_findings(report: &mut Value, pass: &Pass) {
+fn filter_findings(report: &mut Value, pass: &Session) {
     let is_shown = |finding: &Value| {
         let resource = match text(&finding["subject"]).split_once(' ') {
             Some(("connector", name)) => Resource::Connector(name),
@@ -175,7 +175,7 @@ fn filter_findings(report: &mut Value, pass: &Pass) {
 }
 
 /// Decides on one line of Prometheus' text format by its labels.
-fn shows_series(line: &str, pass: &Pass) -> bool {
+fn shows_series(line: &str, pass: &Session) -> bool {
     let labels = line.split_once('{').filter(|_| !line.starts_with('#'));
     let mut rest = labels.map_or("", |(_, labels)| labels);
     while let Some((label, quoted)) = rest.split_once("=\"") {

@@ -11,8 +11,8 @@ use crate::output;
 const DEFAULT_HTTP: &str = "127.0.0.1:8083";
 
 /// The addresses and listener settings that the banner shows.
-pub(crate) struct Places {
-    pub(crate) log: LogPlace,
+pub(crate) struct BannerInfo {
+    pub(crate) log: LogLocation,
     /// The HTTP address, as HOST:PORT.
     pub(crate) http: String,
     /// Whether HTTP has TLS.
@@ -22,14 +22,14 @@ pub(crate) struct Places {
     pub(crate) console: bool,
 }
 
-impl Places {
+impl BannerInfo {
     pub(crate) fn url(&self) -> String {
         format!("{}://{}", if self.secure { "https" } else { "http" }, self.http)
     }
 }
 
 /// The location of the log.
-pub(crate) enum LogPlace {
+pub(crate) enum LogLocation {
     /// The embedded log. `found` describes its state at startup.
     Embedded { data_dir: PathBuf, kafka: SocketAddr, found: String },
     /// An external Kafka cluster, with its description.
@@ -37,11 +37,11 @@ pub(crate) enum LogPlace {
 }
 
 /// Returns the banner as plain text, suitable for a terminal or a file.
-pub(crate) fn text(Places { log, http, secure, login, console }: &Places) -> String {
+pub(crate) fn text(BannerInfo { log, http, secure, login, console }: &BannerInfo) -> String {
     let scheme = if *secure { "https" } else { "http" };
     let mut facts = match log {
-        LogPlace::Cluster(described) => vec![("log", described.clone())],
-        LogPlace::Embedded { data_dir, kafka, found } => vec![
+        LogLocation::Cluster(described) => vec![("log", described.clone())],
+        LogLocation::Embedded { data_dir, kafka, found } => vec![
             ("data folder", whole(data_dir)),
             ("log", found.clone()),
             ("Kafka clients", kafka.to_string()),
@@ -143,8 +143,8 @@ mod tests {
     }
 
     fn said(http: &str, secure: bool, login: bool) -> String {
-        let log = LogPlace::Cluster("Kafka at a:1".to_owned());
-        text(&Places { log, http: http.to_owned(), secure, login, console: true })
+        let log = LogLocation::Cluster("Kafka at a:1".to_owned());
+        text(&BannerInfo { log, http: http.to_owned(), secure, login, console: true })
     }
 
     #[test]

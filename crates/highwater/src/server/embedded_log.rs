@@ -23,7 +23,7 @@ use crate::settings::Settings;
 
 /// Minimum time allowed for closing the log, even if the other components used up the shutdown
 /// timeout.
-const LOG_PATIENCE: Duration = Duration::from_secs(10);
+const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Disk space reserved so that topic deletion and retention work on a full disk, in bytes.
 const DISK_RESERVE: u64 = 8 << 20;
@@ -114,7 +114,7 @@ impl EmbeddedLog {
         stopping.part("the private Kafka listener", self.private.shutdown()).await;
         stopping.part("the Kafka connections", self.broker.shutdown()).await;
         stopping.part("the coordinators", self.coordinator.shutdown()).await;
-        stopping.extend(LOG_PATIENCE);
+        stopping.extend(LOG_CLOSE_TIMEOUT);
         let log = self.log;
         let mut closed = Ok(());
         stopping

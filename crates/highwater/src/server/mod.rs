@@ -24,7 +24,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_access::{Pass, Principal};
+use highwater_access::{Principal, Session};
 use highwater_kafka::{Bootstrap, KafkaError};
 use highwater_streams::{Streams, StreamsConfig};
 use highwater_worker::{Worker, WorkerError};
@@ -38,8 +38,8 @@ use crate::security::sessions::Sessions;
 use crate::settings::{self, ServerFlags, Settings, worker_config};
 use crate::{kafka, output};
 use backup_jobs::BackupJobs;
-use banner::{LogPlace, Places};
-use doctor::{Checked, Doctor, folders};
+use banner::{BannerInfo, LogLocation};
+use doctor::{CheckedLog, Doctor, folders};
 use embedded_log::EmbeddedLog;
 use http::{ConsoleSetup, Gate, listener, watched};
 use readiness::Phase;
@@ -48,7 +48,7 @@ use telemetry::log_levels::LogLevels;
 use telemetry::{gauges, logging};
 
 /// Time allowed for HTTP connections to finish at shutdown, after their streams have been closed.
-const HTTP_PATIENCE: Duration = Duration::from_secs(3);
+const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Error code for an HTTP address that cannot be bound.
 pub(crate) const HTTP_ADDRESS: &str = "HTTP_ADDRESS";
@@ -93,7 +93,7 @@ pub(crate) async fn run_with(
 async fn serve(
     settings: &Settings,
     plugins: Plugins,
-    foreground: impl AsyncFnOnce(&Places) -> Result<(), CliError>,
+    foreground: impl AsyncFnOnce(&BannerInfo) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let log_levels = logging::start(settings)?;
     let files = OpenFiles::claim();
@@ -188,13 +188,13 @@ impl Server {
         let reports = overview::router(worker.clone(), streams.clone(), log, &bootstrap)
             .merge(topics::router(&bootstrap, worker.clone()));
         let checked = match &embedded {
-            Some(embedded) => Checked::Embedded {
+            Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),
                 data_dir: settings.data_dir.clone(),
                 guard: embedded.guard.clone(),
                 quota: settings.disk_quota,
             },
-            None => Checked::Cluster(bootstrap),
+            None => CheckedLog::Cluster(bootstrap),
         };
         let kafka = embedded.as_ref().map(|embedded| ("--kafka-listen", embedded.address()));
         let listeners = kafka.into_iter().chain([("--http-listen", http_address)]).collect();
@@ -214,18 +214,18 @@ impl Server {
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
     }
 
-    fn places(&self, settings: &Settings) -> Places {
+    fn places(&self, settings: &Settings) -> BannerInfo {
         let log = match &self.embedded {
-            Some(embedded) => LogPlace::Embedded {
+            Some(embedded) => LogLocation::Embedded {
                 data_dir: settings.data_dir.clone(),
                 kafka: embedded.address(),
                 found: banner::found(embedded.log.opening()),
             },
-            None => LogPlace::Cluster(
+            None => LogLocation::Cluster(
                 settings.apache.as_ref().map_or_else(String::new, kafka::described),
             ),
         };
-        Places {
+        BannerInfo {
             log,
             http: settings.reached_at(self.http_address),
             secure: settings.http_security.is_secure(),
@@ -271,7 +271,7 @@ fn kafka_route(settings: &Settings, embedded: Option<&EmbeddedLog>) -> axum::Rou
 }
 
 async fn end_http(mut http: JoinHandle<()>) {
-    if tokio::time::timeout(HTTP_PATIENCE, &mut http).await.is_err() {
+    if tokio::time::timeout(HTTP_SHUTDOWN_TIMEOUT, &mut http).await.is_err() {
         tracing::warn!("closing HTTP connections that did not finish before the timeout");
         http.abort();
     }
@@ -346,7 +346,7 @@ async fn start_streams(
 
 /// Tells the worker which user the gate has authenticated, for the history of moves.
 async fn with_requester(mut request: axum::extract::Request) -> axum::extract::Request {
-    let user = match request.extensions().get::<Pass>().map(Pass::principal) {
+    let user = match request.extensions().get::<Session>().map(Session::principal) {
         Some(Principal::User(name)) => Some(name.to_string()),
         _ => None,
     };

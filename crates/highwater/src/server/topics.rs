@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use highwater_access::{Operation, Pass, Resource};
+use highwater_access::{Operation, Resource, Session};
 use highwater_connector::TableDescription;
 use highwater_kafka::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_worker::Worker;
@@ -70,7 +70,7 @@ fn failed(error: impl Into<CliError>) -> Response {
 
 async fn list(
     State(topics): State<Arc<Topics>>,
-    Extension(pass): Extension<Pass>,
+    Extension(pass): Extension<Session>,
 ) -> Result<Json<Value>, Response> {
     let mut all = topics.cluster.admin.topics().await.map_err(failed)?;
     all.retain(|topic| pass.allows(Operation::Describe, Resource::Topic(&topic.name)));

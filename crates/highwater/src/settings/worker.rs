@@ -22,23 +22,23 @@ const TRACKING: &str = "Whether the topics that each connector uses are tracked,
 const RESET: &str = "Whether a connector's tracked topics may be reset with PUT /connectors/NAME/topics/reset. Kafka Connect's topic.tracking.allow.reset.";
 
 /// The configuration keys of one default converter: for record keys, values or headers.
-struct Place {
+struct ConverterKeys {
     role: Role,
     class: &'static str,
     options: &'static str,
 }
 
-const KEY: Place = Place {
+const KEY: ConverterKeys = ConverterKeys {
     role: Role::Key,
     class: "worker.key_converter",
     options: "worker.key_converter_options",
 };
-const VALUE: Place = Place {
+const VALUE: ConverterKeys = ConverterKeys {
     role: Role::Value,
     class: "worker.value_converter",
     options: "worker.value_converter_options",
 };
-const HEADER: Place = Place {
+const HEADER: ConverterKeys = ConverterKeys {
     role: Role::Header,
     class: "worker.header_converter",
     options: "worker.header_converter_options",
@@ -68,7 +68,7 @@ fn converter_keys() -> Vec<ConfigKey> {
     ]
 }
 
-impl Place {
+impl ConverterKeys {
     fn read(&self, config: &Config) -> Result<ConverterSetting, Vec<Problem>> {
         let mut options = std::collections::BTreeMap::new();
         for option in config.list(self.options) {

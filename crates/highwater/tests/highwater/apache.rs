@@ -10,7 +10,7 @@ use highwater_testkit::KafkaNode;
 
 use crate::process::cluster::{Server, highwater};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn serve(kafka: impl ToString, config: Option<&str>) -> Command {
     let kafka = &kafka.to_string();
@@ -77,7 +77,7 @@ fn unreachable_cluster_is_awaited_and_the_reason_is_reported() {
     let since = Instant::now();
     let ready = loop {
         let ready = get(&http.to_string(), "/highwater/v1/health/ready");
-        if ready.contains("refused") || since.elapsed() > PATIENCE {
+        if ready.contains("refused") || since.elapsed() > WAIT_TIMEOUT {
             break ready;
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -172,7 +172,7 @@ fn doctor_reports_unsafe_state_topic_settings() {
     node.tool(&["kafka-topics", "--delete", "--topic", "highwater.status"]);
     let since = Instant::now();
     while !has(&doctor().1, "KAFKA_TOPIC_GONE", "status") {
-        assert!(since.elapsed() < PATIENCE, "{:?}", doctor());
+        assert!(since.elapsed() < WAIT_TIMEOUT, "{:?}", doctor());
         std::thread::sleep(Duration::from_millis(200));
     }
 }

@@ -18,9 +18,9 @@ use crate::process::{Server, highwater};
 const TRAIL: &str = "shop";
 
 /// A temporary folder with a server's settings, data, backups and archive.
-struct Place(TempDir);
+struct ServerFolder(TempDir);
 
-impl Place {
+impl ServerFolder {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = format!(
@@ -128,7 +128,7 @@ const LEAN: [&str; 4] = [
 ];
 
 /// Starts a server with a trail of thirty rows and a stream on that trail.
-async fn filled(place: &Place) -> Server {
+async fn filled(place: &ServerFolder) -> Server {
     let server = place.serve();
     server.make_trail().await;
     let made = server.run(&[&["stream", "create", "orders", "--trail", TRAIL], &LEAN[..]].concat());
@@ -139,7 +139,7 @@ async fn filled(place: &Place) -> Server {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn checkpoint_resumes_after_restore_without_gaps_or_duplicates() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     let server = filled(&place).await;
     let checkpoint = place.text("checkpoint");
     let (ids, _) = server.tail("earliest", 20, Some(&checkpoint));
@@ -176,7 +176,7 @@ async fn checkpoint_resumes_after_restore_without_gaps_or_duplicates() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_topic_is_restored_online_and_its_checkpoint_resumes() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     let server = filled(&place).await;
     let checkpoint = place.text("checkpoint");
     server.tail("earliest", 20, Some(&checkpoint));
@@ -201,7 +201,7 @@ async fn deleted_topic_is_restored_online_and_its_checkpoint_resumes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_unfinished_or_forbidden_backups_are_rejected() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     let server = filled(&place).await;
     let (data, outside) = (place.text("data"), place.text("outside"));
     for dir in [outside.as_str(), "../outside"] {
@@ -264,7 +264,7 @@ fn segment(dir: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_is_set_held_released_and_deleted_from_the_command_line() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     let server = filled(&place).await;
     let ok = |arguments: &[&str]| {
         let said = server.run(arguments);

@@ -22,7 +22,7 @@ use crate::power_loss::Disk;
 use crate::process::{highwater, text};
 
 const TOPICS: [&str; 3] = ["one", "two", "three"];
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Record values by topic and offset.
 type Records = BTreeMap<(&'static str, i64), Bytes>;
@@ -268,7 +268,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
         }
         let since = Instant::now();
         while !fs::read_to_string(errors(&disk)).unwrap().contains("LOG_NO_SPACE") {
-            assert!(since.elapsed() < PATIENCE, "{call}: nobody says that the disk is full");
+            assert!(since.elapsed() < WAIT_TIMEOUT, "{call}: nobody says that the disk is full");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let (read_on, unread) = read(&server.kafka).await;
@@ -276,7 +276,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
         producer.look();
         assert!(producer.acknowledged.len() < 450, "{call}");
         fs::remove_file(disk.full()).unwrap();
-        tokio::time::timeout(PATIENCE, producer.writer.commit()).await.unwrap().unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, producer.writer.commit()).await.unwrap().unwrap();
         let (found, _) = read(&server.kafka).await;
         let values: Vec<Bytes> = found.into_values().collect();
         assert!(values == producer.sent, "{call}: {} for {}", values.len(), producer.sent.len());

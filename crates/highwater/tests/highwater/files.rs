@@ -13,7 +13,7 @@ use highwater_kafka::{ReadRecord, Reader};
 use serde_json::json;
 
 use crate::process::http;
-use crate::process::waiting::{PATIENCE, until};
+use crate::process::waiting::{WAIT_TIMEOUT, until};
 use crate::process::{Server, highwater};
 
 impl Server {
@@ -325,7 +325,7 @@ fn task_metrics_are_reported_and_removed_with_the_connector() {
     let last = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let age = now.as_secs_f64() - last.parse::<f64>().unwrap();
-    assert!((0.0..PATIENCE.as_secs_f64()).contains(&age), "{age} s ago");
+    assert!((0.0..WAIT_TIMEOUT.as_secs_f64()).contains(&age), "{age} s ago");
     for name in ["from", "to"] {
         assert!(server.run(&["connector", "delete", name]).status.success());
     }

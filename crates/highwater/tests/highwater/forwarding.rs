@@ -12,7 +12,7 @@ use crate::process::cluster::{Group, Server, highwater};
 use crate::process::https::ask;
 
 /// Timeout for any wait.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 const BEHALF: &str = "Highwater-On-Behalf-Of";
 
@@ -147,7 +147,7 @@ fn body(answer: &str) -> Value {
 
 /// Retries a request until the group has finished rebalancing and has a leader.
 async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16, String) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let (status, answer) = ask().await;
         if status != 409 || body(&answer)["code"] != "WORKERS_REBALANCING" {

@@ -10,7 +10,7 @@ use highwater_testkit::{Authority, Certificate};
 use crate::process::{Server, highwater, text};
 
 /// Timeout for any wait, generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server with TLS and users.
 struct Guarded {
@@ -125,7 +125,7 @@ fn users_authenticate_and_the_server_works_with_security_enabled() {
     assert!(removed.status.success(), "{}", text(&removed));
     let since = Instant::now();
     while guarded.topic(ann, &["list"]).status.code() != Some(4) {
-        assert!(since.elapsed() < PATIENCE, "{}", text(&guarded.topic(ann, &["list"])));
+        assert!(since.elapsed() < WAIT_TIMEOUT, "{}", text(&guarded.topic(ann, &["list"])));
         std::thread::sleep(Duration::from_millis(200));
     }
     assert!(guarded.topic(root, &["list"]).status.success());

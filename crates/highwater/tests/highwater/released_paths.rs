@@ -1,4 +1,5 @@
 //! Checks at compile time that every public item of version 0.1.0 is still reachable at its path.
+#![allow(deprecated, reason = "former names must stay importable")]
 #![allow(unused_imports, reason = "importing is the test")]
 
 mod access_crate {

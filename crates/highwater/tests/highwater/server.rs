@@ -11,7 +11,7 @@ use crate::process::http::get;
 use crate::process::{Server, highwater};
 
 /// Timeout for a server to start or stop, generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn serve(data_dir: &Path, kafka: &str, http: &str) -> Command {
     let mut command =
@@ -35,7 +35,7 @@ impl Server {
     fn ends_after(mut self, signals: &[&str]) -> Option<i32> {
         let mut sent = signals.iter();
         let since = Instant::now();
-        while since.elapsed() < PATIENCE {
+        while since.elapsed() < WAIT_TIMEOUT {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status.code();
             }

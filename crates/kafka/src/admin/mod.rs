@@ -34,14 +34,14 @@ const SETTLE: Duration = Duration::from_secs(10);
 /// strictest value.
 const FLUSH: &str = "highwater.flush";
 /// Prefix of the settings that only the embedded log supports.
-const OURS: &str = "highwater.";
+const INTERNAL_SETTING_PREFIX: &str = "highwater.";
 const DURABLE: &str = "durable";
 
 /// Resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 
 /// `config_source` of a topic-level override in DescribeConfigs.
-const OF_THE_TOPIC: i8 = 1;
+const TOPIC_CONFIG_SOURCE: i8 = 1;
 
 /// Specification of a topic to create.
 #[derive(Clone, Debug)]
@@ -143,7 +143,7 @@ impl Admin {
         durable.configs.insert(FLUSH.to_owned(), DURABLE.to_owned());
         match self.create_topic(&durable).await {
             Err(error) if error.is(ErrorCode::INVALID_CONFIG) => {
-                durable.configs.retain(|name, _| !name.starts_with(OURS));
+                durable.configs.retain(|name, _| !name.starts_with(INTERNAL_SETTING_PREFIX));
                 self.create_topic(&durable).await
             }
             other => other,
@@ -360,7 +360,11 @@ fn partition(told: MetadataResponsePartition) -> PartitionDescription {
 }
 
 fn setting(told: DescribeConfigsResourceResult) -> TopicSetting {
-    TopicSetting { name: told.name, value: told.value, own: told.config_source == OF_THE_TOPIC }
+    TopicSetting {
+        name: told.name,
+        value: told.value,
+        own: told.config_source == TOPIC_CONFIG_SOURCE,
+    }
 }
 
 async fn describe_config(cluster: &Cluster, name: &str) -> Result<DescribeConfigsResult, Failure> {

@@ -47,7 +47,7 @@ const KNOWN: [&str; 23] = [
 ];
 
 /// Settings that are unrelated to security and are accepted but ignored.
-const ELSEWHERE: [&str; 3] = ["bootstrap.servers", "client.id", "client.dns.lookup"];
+const IGNORED_SETTINGS: [&str; 3] = ["bootstrap.servers", "client.id", "client.dns.lookup"];
 
 /// Settings that supply the client certificate and key separately.
 const SEPARATE: [&str; 6] = [
@@ -124,7 +124,7 @@ struct Settings {
 
 impl Settings {
     fn refuse_unknown(&mut self) {
-        let known = |key: &str| KNOWN.contains(&key) || ELSEWHERE.contains(&key);
+        let known = |key: &str| KNOWN.contains(&key) || IGNORED_SETTINGS.contains(&key);
         let unknown: Vec<&String> = self.values.keys().filter(|key| !known(key)).collect();
         let more = unknown.len().saturating_sub(MOST_NAMED);
         for key in unknown.into_iter().take(MOST_NAMED) {

@@ -21,7 +21,7 @@ use crate::{
     ConsumerSettings, KafkaError, OffsetReset, OffsetSpec, ReadRecord, Reader, Watermarks,
 };
 use fetch_positions::FetchPositions;
-use subscription::{Awaited, Subscribing, partitions};
+use subscription::{Awaited, ConsumerGroupProtocol, partitions};
 
 /// The result of [`Consumer::poll`].
 #[derive(Debug)]
@@ -90,7 +90,8 @@ impl Consumer {
         let cluster = reader.shared_cluster();
         let coordinator = Coordinator::new(Arc::clone(cluster), KeyType::Group, &settings.group);
         let coordinator = Arc::new(coordinator);
-        let protocol = Subscribing::new(Arc::clone(cluster), settings.subscription.clone());
+        let protocol =
+            ConsumerGroupProtocol::new(Arc::clone(cluster), settings.subscription.clone());
         let member = Member::start(Arc::clone(&coordinator), settings.member(), protocol);
         Self {
             reader: reader.clone(),

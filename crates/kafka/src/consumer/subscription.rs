@@ -107,7 +107,7 @@ async fn counts(
 }
 
 /// The `consumer` group protocol with the range assignor.
-pub(crate) struct Subscribing {
+pub(crate) struct ConsumerGroupProtocol {
     cluster: Arc<Cluster>,
     subscription: Subscription,
     /// Topics sent in the last JoinGroup request.
@@ -118,7 +118,7 @@ pub(crate) struct Subscribing {
     wanted: BTreeSet<String>,
 }
 
-impl Subscribing {
+impl ConsumerGroupProtocol {
     pub(crate) fn new(cluster: Arc<Cluster>, subscription: Subscription) -> Self {
         let (told, shared, wanted) = Default::default();
         Self { cluster, subscription, told, shared, wanted }
@@ -126,7 +126,7 @@ impl Subscribing {
 }
 
 #[async_trait]
-impl GroupProtocol for Subscribing {
+impl GroupProtocol for ConsumerGroupProtocol {
     fn kind(&self) -> &'static str {
         "consumer"
     }

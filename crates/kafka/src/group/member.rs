@@ -127,7 +127,7 @@ pub enum GroupEvent {
     Failed(KafkaError),
 }
 
-enum Order {
+enum MemberCommand {
     Join,
     Leave(oneshot::Sender<()>),
 }
@@ -137,7 +137,7 @@ enum Order {
 #[derive(Debug)]
 pub struct Member {
     events: mpsc::Receiver<GroupEvent>,
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<MemberCommand>,
     heard: Arc<Mutex<Instant>>,
     life: AbortHandle,
 }
@@ -172,7 +172,7 @@ impl Member {
         let heard = Arc::new(Mutex::new(Instant::now()));
         let lease = Lease::from(Instant::now(), lease_span(&settings));
         let beats = Arc::new(coordinator.apart());
-        let life = Life {
+        let life = MemberTask {
             identity: Identity::new(settings.instance_id.clone()),
             coordinator,
             settings,
@@ -208,20 +208,20 @@ impl Member {
     /// Releases the whole assignment and rejoins the group.
     pub async fn join(&self) {
         // A member that has stopped reports this with an event.
-        let _ = self.orders.send(Order::Join).await;
+        let _ = self.orders.send(MemberCommand::Join).await;
     }
 
     /// Leaves the group. A static member sends no LeaveGroup, so it keeps its assignment if it
     /// returns within its session timeout.
     pub async fn leave(self) {
         let (left, has_left) = oneshot::channel();
-        if self.orders.send(Order::Leave(left)).await.is_ok() {
+        if self.orders.send(MemberCommand::Leave(left)).await.is_ok() {
             let _ = has_left.await;
         }
     }
 }
 
-struct Life<P> {
+struct MemberTask<P> {
     coordinator: Arc<Coordinator>,
     settings: MemberSettings,
     protocol: P,
@@ -237,8 +237,8 @@ struct Life<P> {
     events: mpsc::Sender<GroupEvent>,
 }
 
-impl<P: GroupProtocol> Life<P> {
-    async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+impl<P: GroupProtocol> MemberTask<P> {
+    async fn run(mut self, mut orders: mpsc::Receiver<MemberCommand>) {
         loop {
             let joined = tokio::select! {
                 joined = self.join() => joined,
@@ -392,7 +392,10 @@ impl<P: GroupProtocol> Life<P> {
     }
 
     /// Keeps the assignment alive. Returns `None` to rejoin, or `Some` to leave.
-    async fn hold(&mut self, orders: &mut mpsc::Receiver<Order>) -> Option<Option<Order>> {
+    async fn hold(
+        &mut self,
+        orders: &mut mpsc::Receiver<MemberCommand>,
+    ) -> Option<Option<MemberCommand>> {
         let Self { coordinator, settings, protocol, identity, lease, owner, .. } = self;
         let (leads, longest) = (self.leads, settings.rebalance_timeout);
         let event = tokio::select! {
@@ -413,7 +416,10 @@ impl<P: GroupProtocol> Life<P> {
     }
 
     /// Continues heartbeats while the owner flushes before a rebalance.
-    async fn let_go(&mut self, orders: &mut mpsc::Receiver<Order>) -> Option<Option<Order>> {
+    async fn let_go(
+        &mut self,
+        orders: &mut mpsc::Receiver<MemberCommand>,
+    ) -> Option<Option<MemberCommand>> {
         let Self { coordinator, settings, identity, lease, .. } = self;
         let holding = Holding::LettingGo(Instant::now() + time_to_let_go(settings));
         let event = tokio::select! {
@@ -424,15 +430,15 @@ impl<P: GroupProtocol> Life<P> {
         after(orders.recv().await)
     }
 
-    async fn fail(&mut self, error: KafkaError, orders: &mut mpsc::Receiver<Order>) {
+    async fn fail(&mut self, error: KafkaError, orders: &mut mpsc::Receiver<MemberCommand>) {
         self.tell(GroupEvent::Failed(error));
-        if let Some(Order::Leave(left)) = next_leave(orders).await {
+        if let Some(MemberCommand::Leave(left)) = next_leave(orders).await {
             let _ = left.send(());
         }
     }
 
-    async fn leave(&mut self, order: Option<Order>) {
-        if let Some(Order::Leave(left)) = order {
+    async fn leave(&mut self, order: Option<MemberCommand>) {
+        if let Some(MemberCommand::Leave(left)) = order {
             self.say_goodbye().await;
             let _ = left.send(());
         }
@@ -477,18 +483,18 @@ impl<P: GroupProtocol> Life<P> {
 }
 
 /// Interprets a command from the owner: `None` to rejoin, `Some` to leave.
-fn after(order: Option<Order>) -> Option<Option<Order>> {
+fn after(order: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
     match order {
-        Some(Order::Join) => None,
+        Some(MemberCommand::Join) => None,
         other => Some(other),
     }
 }
 
 /// Waits for a command to leave. Returns `None` if the owner is gone.
-async fn next_leave(orders: &mut mpsc::Receiver<Order>) -> Option<Order> {
+async fn next_leave(orders: &mut mpsc::Receiver<MemberCommand>) -> Option<MemberCommand> {
     loop {
         match orders.recv().await {
-            Some(Order::Join) => {}
+            Some(MemberCommand::Join) => {}
             other => return other,
         }
     }

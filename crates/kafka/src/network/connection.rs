@@ -26,11 +26,11 @@ use crate::security::{Sasl, Security};
 const IN_FLIGHT: usize = 64;
 
 /// Maximum number of bytes allocated for a response before they arrive.
-const BELIEVED: usize = 1 << 20;
+const INITIAL_FRAME_CAPACITY: usize = 1 << 20;
 
 /// Fraction of the SASL session lifetime after which to reauthenticate, as in Kafka's clients. The
 /// value is random within this range, so connections do not all reauthenticate at once.
-const RENEWED: std::ops::Range<f64> = 0.85..0.95;
+const REAUTH_FRACTION: std::ops::Range<f64> = 0.85..0.95;
 
 /// Version of the initial ApiVersions request. Version 3 carries the client's name (KIP-511).
 const API_VERSIONS: i16 = 3;
@@ -161,7 +161,7 @@ impl Connection {
     async fn log_in(&self) -> Result<(), CallError> {
         let Some(sasl) = &self.sasl else { return Ok(()) };
         let lifetime = sasl::log_in(self, sasl).await?;
-        let renewed = |lifetime: Duration| lifetime.mul_f64(rand::random_range(RENEWED));
+        let renewed = |lifetime: Duration| lifetime.mul_f64(rand::random_range(REAUTH_FRACTION));
         *self.renew_at.lock() = lifetime.map(|lifetime| Instant::now() + renewed(lifetime));
         Ok(())
     }
@@ -474,7 +474,7 @@ async fn read_frame(
     let mut prefix = [0; frame::PREFIX];
     read.read_exact(&mut prefix).await?;
     let length = frame::length(prefix, max_frame).map_err(std::io::Error::other)?;
-    let mut frame = BytesMut::with_capacity(length.min(BELIEVED));
+    let mut frame = BytesMut::with_capacity(length.min(INITIAL_FRAME_CAPACITY));
     let mut body = read.take(length as u64);
     while frame.len() < length {
         if frame.capacity() == frame.len() {

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use parking_lot::MutexGuard;
 use tokio::task::JoinHandle;
 
-use super::ack_order::Bounds;
+use super::ack_order::InFlightLimits;
 use super::partitioner::partition_of;
 use super::sender::{PROPAGATION, Sender};
-use super::shared_state::{Book, SharedState, State};
+use super::shared_state::{RecordClass, SharedState, State};
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::network::cluster::{Cluster, Failure};
 use crate::network::connection::Limits;
@@ -29,7 +29,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const BATCH_BYTES: usize = 512 << 10;
 
 /// Lifetime of a cached partition count. It is limited because partitions can be added.
-const PARTITIONS_HOLD: Duration = Duration::from_secs(300);
+const PARTITION_COUNT_TTL: Duration = Duration::from_secs(300);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,8 +64,10 @@ impl Accumulator {
         cluster: Arc<Cluster>,
         transactions: Option<Arc<TransactionCoordinator>>,
     ) -> Self {
-        let bounds =
-            Bounds { records: settings.max_in_flight_records, bytes: settings.max_in_flight_bytes };
+        let bounds = InFlightLimits {
+            records: settings.max_in_flight_records,
+            bytes: settings.max_in_flight_bytes,
+        };
         let batch = BATCH_BYTES.min(settings.max_request_bytes);
         let shared = Arc::new(SharedState::new(bounds, batch, settings.lease.clone()));
         let sender = Sender::new(
@@ -97,7 +99,11 @@ impl Accumulator {
         self.state().check()
     }
 
-    async fn enqueue(&mut self, book: Book, record: &OutgoingRecord) -> Result<u64, KafkaError> {
+    async fn enqueue(
+        &mut self,
+        book: RecordClass,
+        record: &OutgoingRecord,
+    ) -> Result<u64, KafkaError> {
         self.check_size(record)?;
         let partition = match record.partition {
             Some(partition) => partition,
@@ -125,7 +131,7 @@ impl Accumulator {
     fn known_partition(&self, record: &OutgoingRecord, now: Instant) -> Option<i32> {
         record.partition.or_else(|| {
             let (count, at) = self.partitions.get(&record.topic)?;
-            let known = now.saturating_duration_since(*at) < PARTITIONS_HOLD;
+            let known = now.saturating_duration_since(*at) < PARTITION_COUNT_TTL;
             known.then(|| chosen(record.key.as_deref(), *count))
         })
     }
@@ -133,7 +139,7 @@ impl Accumulator {
     /// Appends a record to its batch. Returns `None` while the in-flight limits are reached.
     fn try_enqueue(
         &self,
-        book: Book,
+        book: RecordClass,
         record: &OutgoingRecord,
         partition: i32,
         now: Instant,
@@ -154,7 +160,7 @@ impl Accumulator {
     /// Returns a topic's partition count, from the cache if it is fresh.
     async fn count(&mut self, topic: &Arc<str>) -> Result<i32, KafkaError> {
         if let Some((count, at)) = self.partitions.get(topic)
-            && at.elapsed() < PARTITIONS_HOLD
+            && at.elapsed() < PARTITION_COUNT_TTL
         {
             return Ok(*count);
         }
@@ -176,7 +182,7 @@ impl Accumulator {
 
     /// See [`Writer::send`](crate::Writer::send).
     pub(super) async fn send(&mut self, record: &OutgoingRecord) -> Result<u64, KafkaError> {
-        self.enqueue(Book::Records, record).await
+        self.enqueue(RecordClass::Records, record).await
     }
 
     /// See [`Writer::try_send`](crate::Writer::try_send).
@@ -185,14 +191,14 @@ impl Accumulator {
         // Read the clock only once, because it is a notable part of the cost per record.
         let now = Instant::now();
         match self.known_partition(record, now) {
-            Some(partition) => self.try_enqueue(Book::Records, record, partition, now),
+            Some(partition) => self.try_enqueue(RecordClass::Records, record, partition, now),
             None => Ok(None),
         }
     }
 
     /// See [`Writer::acknowledged`](crate::Writer::acknowledged).
     pub(super) fn acknowledged(&self) -> Result<Vec<Acknowledgement>, KafkaError> {
-        let reported = self.state().ack_order(Book::Records).report();
+        let reported = self.state().ack_order(RecordClass::Records).report();
         if reported.is_empty() {
             self.check()?;
         }
@@ -204,7 +210,7 @@ impl Accumulator {
         loop {
             {
                 let mut state = self.state();
-                let records = state.ack_order(Book::Records);
+                let records = state.ack_order(RecordClass::Records);
                 if records.has_news() || records.is_settled() {
                     return Ok(());
                 }
@@ -217,10 +223,10 @@ impl Accumulator {
     /// See [`Writer::offsets`](crate::Writer::offsets).
     pub(super) async fn offsets(&mut self, records: &[OutgoingRecord]) -> Result<(), KafkaError> {
         for record in records {
-            self.enqueue(Book::Offsets, record).await?;
+            self.enqueue(RecordClass::Offsets, record).await?;
         }
-        self.settle(Book::Offsets).await?;
-        self.shared.state().ack_order(Book::Offsets).report();
+        self.settle(RecordClass::Offsets).await?;
+        self.shared.state().ack_order(RecordClass::Offsets).report();
         Ok(())
     }
 
@@ -230,7 +236,7 @@ impl Accumulator {
     }
 
     /// Waits until all records in `book` are acknowledged.
-    pub(super) async fn settle(&self, book: Book) -> Result<(), KafkaError> {
+    pub(super) async fn settle(&self, book: RecordClass) -> Result<(), KafkaError> {
         loop {
             {
                 let mut state = self.state();

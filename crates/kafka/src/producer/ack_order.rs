@@ -11,7 +11,7 @@ use crate::Acknowledgement;
 
 /// Limits on unacknowledged records and bytes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub(super) struct InFlightLimits {
     pub(super) records: usize,
     pub(super) bytes: usize,
 }
@@ -35,7 +35,7 @@ pub(super) struct StoredAt {
 /// Records that were sent but not yet reported, in send order.
 #[derive(Debug)]
 pub(super) struct AckOrder {
-    bounds: Bounds,
+    bounds: InFlightLimits,
     /// Sequence number of the first entry in `sent`.
     first: u64,
     sent: VecDeque<Sent>,
@@ -46,7 +46,7 @@ pub(super) struct AckOrder {
 }
 
 impl AckOrder {
-    pub(super) const fn new(bounds: Bounds) -> Self {
+    pub(super) const fn new(bounds: InFlightLimits) -> Self {
         Self {
             bounds,
             first: 1,
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     fn ack_order(records: usize, bytes: usize) -> AckOrder {
-        AckOrder::new(Bounds { records, bytes })
+        AckOrder::new(InFlightLimits { records, bytes })
     }
 
     fn enter(ack_order: &mut AckOrder, bytes: usize) -> Option<u64> {
@@ -229,7 +229,7 @@ mod tests {
         fn reports_are_in_order_without_gaps_and_once(
             steps in prop::collection::vec(step(), 1..300),
         ) {
-            let bounds = Bounds { records: 8, bytes: 120 };
+            let bounds = InFlightLimits { records: 8, bytes: 120 };
             let mut ack_order = AckOrder::new(bounds);
             let (mut sent, mut delivered, mut reported) = (0u64, std::collections::BTreeSet::new(), 0);
             for step in steps {

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::accumulator::{self, Accumulator};
-use super::shared_state::Book;
+use super::shared_state::RecordClass;
 use crate::{Acknowledgement, KafkaError, OutgoingRecord, Writer, WriterSettings};
 
 /// An idempotent writer without transactions.
@@ -42,6 +42,6 @@ impl Writer for AtLeastOnce {
     }
 
     async fn commit(&mut self) -> Result<(), KafkaError> {
-        self.0.settle(Book::Records).await
+        self.0.settle(RecordClass::Records).await
     }
 }

@@ -14,7 +14,7 @@ use highwater_protocol::records::{
     Batch, BatchBuilder, BatchError, Compression, DECOMPRESSED_MAX, Record,
 };
 
-use super::shared_state::Book;
+use super::shared_state::RecordClass;
 use crate::OutgoingRecord;
 
 /// Maximum number of batches from the oldest unacknowledged one to the newest sent. Brokers
@@ -59,10 +59,10 @@ impl Producer {
     }
 }
 
-/// A range of consecutive sequence numbers in one `Book`.
+/// A range of consecutive sequence numbers in one `RecordClass`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
-    pub(super) book: Book,
+    pub(super) book: RecordClass,
     pub(super) first: u64,
     pub(super) count: u64,
 }
@@ -143,11 +143,11 @@ impl BatchQueue {
     pub(super) fn push(
         &mut self,
         record: &OutgoingRecord,
-        book: Book,
+        book: RecordClass,
         sequence: u64,
         now: Instant,
     ) -> bool {
-        self.takes_offsets |= book == Book::Offsets;
+        self.takes_offsets |= book == RecordClass::Offsets;
         let size = record.size();
         let fits = |filling: &Filling| filling.builder.size() + size <= self.limit;
         let fits = self.filling.back().is_some_and(fits);
@@ -338,7 +338,7 @@ impl Filling {
         Self { builder, runs: Vec::new(), time, began: now }
     }
 
-    fn push(&mut self, record: &OutgoingRecord, book: Book, sequence: u64) {
+    fn push(&mut self, record: &OutgoingRecord, book: RecordClass, sequence: u64) {
         let headers =
             record.headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_ref())));
         let OutgoingRecord { key, value, .. } = record;

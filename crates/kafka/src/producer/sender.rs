@@ -53,12 +53,12 @@ enum Event {
     Rested(usize),
     Routed(usize, Result<(Leader, Arc<Connection>), Failure>),
     Answered { queue: usize, sequence: i32, answer: Result<ProduceResponse, CallError> },
-    Searched { queue: usize, sequence: i32, verdict: Verdict },
+    Searched { queue: usize, sequence: i32, verdict: ProduceOutcome },
 }
 
 /// The outcome of a Produce request for one batch.
 #[derive(PartialEq, Eq, Debug)]
-enum Verdict {
+enum ProduceOutcome {
     Stored(i64),
     Again(String),
     /// The batch exceeds the topic's size limit.
@@ -284,7 +284,7 @@ impl Sender {
         its: &BatchQueue,
         producer: Option<Producer>,
         sequence: i32,
-        otherwise: Verdict,
+        otherwise: ProduceOutcome,
     ) {
         let (cluster, known) = (Arc::clone(&self.cluster), producer.zip(its.landmark));
         let (topic, partition) = (Arc::clone(&its.topic), its.partition);
@@ -294,8 +294,8 @@ impl Sender {
                 (it.producer_id, it.producer_epoch, it.base_sequence) == (id, epoch, sequence)
             };
             match fetch::find(&cluster, (&topic, partition), from, is_it).await {
-                Err(Failure::Transient(error)) => Some(Verdict::Again(error.to_string())),
-                found => found.ok()?.map(Verdict::Stored),
+                Err(Failure::Transient(error)) => Some(ProduceOutcome::Again(error.to_string())),
+                found => found.ok()?.map(ProduceOutcome::Stored),
             }
         };
         self.events.spawn(async move {
@@ -303,17 +303,17 @@ impl Sender {
         });
     }
 
-    fn follow(&mut self, queue: usize, sequence: i32, verdict: Verdict) {
+    fn follow(&mut self, queue: usize, sequence: i32, verdict: ProduceOutcome) {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
         let producer = state.producer;
         let Some(its) = state.queues.get_mut(queue) else { return };
         let topic = Arc::clone(&its.topic);
         match verdict {
-            Verdict::Unplaced(code, detail) => {
-                self.look_for(queue, its, producer, sequence, Verdict::Broken(code, detail))
+            ProduceOutcome::Unplaced(code, detail) => {
+                self.look_for(queue, its, producer, sequence, ProduceOutcome::Broken(code, detail))
             }
-            Verdict::Stored(offset) => {
+            ProduceOutcome::Stored(offset) => {
                 if !its.is_behind(sequence) {
                     its.landmark = Some(offset);
                 }
@@ -323,20 +323,20 @@ impl Sender {
                     backoff.reset();
                 }
             }
-            Verdict::Again(trouble) => {
+            ProduceOutcome::Again(trouble) => {
                 tracing::debug!(%topic, trouble, "retrying a batch");
                 its.failed(sequence);
                 its.trouble = Some(trouble);
                 self.forget(queue);
             }
-            Verdict::TooLarge(code, detail) => match its.halve(sequence) {
+            ProduceOutcome::TooLarge(code, detail) => match its.halve(sequence) {
                 Ok(true) => {
                     tracing::debug!(%topic, detail, "splitting a batch in half and retrying")
                 }
                 Ok(false) => state.fail(&topic, Some(code.0), detail),
                 Err(error) => state.fail(&topic, None, error.to_string()),
             },
-            Verdict::Broken(code, detail) => {
+            ProduceOutcome::Broken(code, detail) => {
                 state.fail(&topic, code.map(|code| code.0), detail);
             }
         }
@@ -506,35 +506,37 @@ fn verdict(
     topic: &str,
     partition: i32,
     is_behind: bool,
-) -> Verdict {
+) -> ProduceOutcome {
     let answer = match answer {
         Ok(answer) => answer,
-        Err(CallError::Unsupported(what)) => return Verdict::Broken(None, what),
+        Err(CallError::Unsupported(what)) => return ProduceOutcome::Broken(None, what),
         Err(CallError::Denied(what)) => {
-            return Verdict::Broken(Some(ErrorCode::SASL_AUTHENTICATION_FAILED), what);
+            return ProduceOutcome::Broken(Some(ErrorCode::SASL_AUTHENTICATION_FAILED), what);
         }
-        Err(passing) => return Verdict::Again(passing.to_string()),
+        Err(passing) => return ProduceOutcome::Again(passing.to_string()),
     };
     let Some(told) = told(answer, topic, partition) else {
-        return Verdict::Again("the broker's response is for a different partition".to_owned());
+        return ProduceOutcome::Again(
+            "the broker's response is for a different partition".to_owned(),
+        );
     };
     match told.error_code {
         // An offset record must name the tail (rule P2), so the offset has to be known.
-        ErrorCode::NONE if told.base_offset >= 0 => Verdict::Stored(told.base_offset),
-        ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Verdict::Unplaced(
+        ErrorCode::NONE if told.base_offset >= 0 => ProduceOutcome::Stored(told.base_offset),
+        ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => ProduceOutcome::Unplaced(
             None,
             "the records were stored, but the broker did not return their offset".to_owned(),
         ),
         // An earlier batch failed with a retriable error.
-        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_behind => Verdict::Again(said(&told)),
+        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if is_behind => ProduceOutcome::Again(said(&told)),
         code @ ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER => {
-            Verdict::Unplaced(Some(code), said(&told))
+            ProduceOutcome::Unplaced(Some(code), said(&told))
         }
-        code if code.is_retriable() => Verdict::Again(said(&told)),
+        code if code.is_retriable() => ProduceOutcome::Again(said(&told)),
         code @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
-            Verdict::TooLarge(code, said(&told))
+            ProduceOutcome::TooLarge(code, said(&told))
         }
-        code => Verdict::Broken(Some(code), said(&told)),
+        code => ProduceOutcome::Broken(Some(code), said(&told)),
     }
 }
 
@@ -562,41 +564,44 @@ mod tests {
         Ok(ProduceResponse { responses: vec![topic], ..Default::default() })
     }
 
-    fn judged(code: ErrorCode, offset: i64, is_behind: bool) -> Verdict {
+    fn judged(code: ErrorCode, offset: i64, is_behind: bool) -> ProduceOutcome {
         verdict(answer(code, offset), "trail", 3, is_behind)
     }
 
     #[test]
     fn batch_counts_as_stored_only_with_a_known_offset() {
-        assert_eq!(judged(ErrorCode::NONE, 7, false), Verdict::Stored(7));
-        assert!(matches!(judged(ErrorCode::NONE, -1, false), Verdict::Unplaced(None, _)));
+        assert_eq!(judged(ErrorCode::NONE, 7, false), ProduceOutcome::Stored(7));
+        assert!(matches!(judged(ErrorCode::NONE, -1, false), ProduceOutcome::Unplaced(None, _)));
         let duplicate = judged(ErrorCode::DUPLICATE_SEQUENCE_NUMBER, -1, false);
-        assert!(matches!(duplicate, Verdict::Unplaced(..)));
+        assert!(matches!(duplicate, ProduceOutcome::Unplaced(..)));
     }
 
     #[test]
     fn out_of_order_error_is_retried_only_after_an_unacknowledged_batch() {
         let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
-        assert!(matches!(judged(code, -1, true), Verdict::Again(_)));
-        assert!(matches!(judged(code, -1, false), Verdict::Unplaced(Some(_), _)));
+        assert!(matches!(judged(code, -1, true), ProduceOutcome::Again(_)));
+        assert!(matches!(judged(code, -1, false), ProduceOutcome::Unplaced(Some(_), _)));
     }
 
     #[test]
     fn only_retriable_errors_are_retried() {
         for code in [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::REQUEST_TIMED_OUT] {
-            assert!(matches!(judged(code, -1, false), Verdict::Again(_)), "{code}");
+            assert!(matches!(judged(code, -1, false), ProduceOutcome::Again(_)), "{code}");
         }
         for code in [ErrorCode::INVALID_RECORD, ErrorCode::INVALID_PRODUCER_EPOCH] {
             let broken = judged(code, -1, true);
-            assert!(matches!(broken, Verdict::Broken(Some(why), _) if why == code), "{code}");
+            assert!(
+                matches!(broken, ProduceOutcome::Broken(Some(why), _) if why == code),
+                "{code}"
+            );
         }
         let large = judged(ErrorCode::MESSAGE_TOO_LARGE, -1, false);
-        assert!(matches!(large, Verdict::TooLarge(ErrorCode::MESSAGE_TOO_LARGE, _)));
+        assert!(matches!(large, ProduceOutcome::TooLarge(ErrorCode::MESSAGE_TOO_LARGE, _)));
         let lost = verdict(Err(CallError::Lost("cut".to_owned())), "trail", 3, false);
-        assert!(matches!(lost, Verdict::Again(_)));
+        assert!(matches!(lost, ProduceOutcome::Again(_)));
         let unsupported = CallError::Unsupported("Produce".to_owned());
-        assert!(matches!(verdict(Err(unsupported), "trail", 3, false), Verdict::Broken(..)));
+        assert!(matches!(verdict(Err(unsupported), "trail", 3, false), ProduceOutcome::Broken(..)));
         let other = verdict(answer(ErrorCode::NONE, 7), "trail", 4, false);
-        assert!(matches!(other, Verdict::Again(_)));
+        assert!(matches!(other, ProduceOutcome::Again(_)));
     }
 }

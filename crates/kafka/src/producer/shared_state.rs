@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::ack_order::{AckOrder, Bounds, StoredAt};
+use super::ack_order::{AckOrder, InFlightLimits, StoredAt};
 use super::batch_queue::{BatchQueue, Producer, Run};
 use crate::{KafkaError, Lease, OutgoingRecord};
 
 /// One of a writer's two independently acknowledged record sequences.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Book {
+pub(super) enum RecordClass {
     /// Records passed to `send`, which are reported by sequence number.
     Records,
     /// Records passed to `offsets`, which waits for them itself.
@@ -41,10 +41,10 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) const fn ack_order(&mut self, book: Book) -> &mut AckOrder {
+    pub(super) const fn ack_order(&mut self, book: RecordClass) -> &mut AckOrder {
         match book {
-            Book::Records => &mut self.records,
-            Book::Offsets => &mut self.offsets,
+            RecordClass::Records => &mut self.records,
+            RecordClass::Offsets => &mut self.offsets,
         }
     }
 
@@ -83,7 +83,7 @@ impl State {
     /// while the in-flight limits are reached.
     pub(super) fn enter(
         &mut self,
-        book: Book,
+        book: RecordClass,
         record: &OutgoingRecord,
         partition: i32,
         now: Instant,
@@ -157,7 +157,7 @@ pub(super) struct SharedState {
 }
 
 impl SharedState {
-    pub(super) fn new(bounds: Bounds, batch_limit: usize, lease: Option<Lease>) -> Self {
+    pub(super) fn new(bounds: InFlightLimits, batch_limit: usize, lease: Option<Lease>) -> Self {
         let state = State {
             records: AckOrder::new(bounds),
             offsets: AckOrder::new(bounds),
@@ -189,10 +189,10 @@ mod tests {
     use super::*;
 
     fn shared() -> SharedState {
-        SharedState::new(Bounds { records: 10, bytes: 1000 }, 1000, None)
+        SharedState::new(InFlightLimits { records: 10, bytes: 1000 }, 1000, None)
     }
 
-    fn send(state: &mut State, book: Book) -> u64 {
+    fn send(state: &mut State, book: RecordClass) -> u64 {
         state.ack_order(book).enter(&Arc::from("trail"), 1, Instant::now()).unwrap()
     }
 
@@ -201,9 +201,9 @@ mod tests {
         let shared = shared();
         let mut state = shared.state();
         for _ in 0..3 {
-            send(&mut state, Book::Records);
+            send(&mut state, RecordClass::Records);
         }
-        let run = |first| [Run { book: Book::Records, first, count: 1 }];
+        let run = |first| [Run { book: RecordClass::Records, first, count: 1 }];
         state.settle(&run(1), 0, 7);
         state.fail("trail", None, "too large".to_owned());
         state.settle(&run(2), 0, 8);
@@ -225,7 +225,7 @@ mod tests {
     fn overdue_offset_record_fails_the_writer_with_the_last_error() {
         let shared = shared();
         let mut state = shared.state();
-        send(&mut state, Book::Offsets);
+        send(&mut state, RecordClass::Offsets);
         state.trouble = Some("no leader".to_owned());
         state.expire(Instant::now() + Duration::from_secs(2), Duration::from_secs(5));
         assert!(state.check().is_ok());
@@ -246,7 +246,7 @@ mod tests {
                 value: None,
                 headers: Vec::new(),
             };
-            state.enter(Book::Records, &record, 0, now).unwrap();
+            state.enter(RecordClass::Records, &record, 0, now).unwrap();
         }
         let producer = Producer { id: 1, epoch: 0, transactional: false };
         let trail = state.queues.first_mut().unwrap();
@@ -262,11 +262,15 @@ mod tests {
     fn log_offsets_are_consecutive_across_data_and_offset_records() {
         let shared = shared();
         let mut state = shared.state();
-        send(&mut state, Book::Records);
-        send(&mut state, Book::Offsets);
-        send(&mut state, Book::Records);
+        send(&mut state, RecordClass::Records);
+        send(&mut state, RecordClass::Offsets);
+        send(&mut state, RecordClass::Records);
         let run = |book, first| Run { book, first, count: 1 };
-        let runs = [run(Book::Records, 1), run(Book::Offsets, 1), run(Book::Records, 2)];
+        let runs = [
+            run(RecordClass::Records, 1),
+            run(RecordClass::Offsets, 1),
+            run(RecordClass::Records, 2),
+        ];
         state.settle(&runs, 0, 40);
         let offsets: Vec<i64> = state.records.report().iter().map(|ack| ack.offset).collect();
         assert_eq!(offsets, [40, 42]);

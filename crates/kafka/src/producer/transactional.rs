@@ -11,7 +11,7 @@ use highwater_protocol::ErrorCode;
 
 use super::accumulator::{self, Accumulator};
 use super::batch_queue::Producer;
-use super::shared_state::Book;
+use super::shared_state::RecordClass;
 use super::transaction_coordinator::TransactionCoordinator;
 use crate::{
     Acknowledgement, KafkaError, OutgoingRecord, TransactionSettings, Writer, WriterSettings,
@@ -130,7 +130,7 @@ impl Transactional {
     /// timeout.
     async fn end(&mut self, committed: bool) -> Result<(), KafkaError> {
         self.check()?;
-        for book in [Book::Records, Book::Offsets] {
+        for book in [RecordClass::Records, RecordClass::Offsets] {
             self.accumulator.settle(book).await.map_err(|error| self.explained(error))?;
         }
         let Phase::Open(since) = self.phase else { return Ok(()) };

@@ -263,15 +263,15 @@ impl Poll {
         let is_large = answer.as_ref().is_ok_and(is_large);
         match answer {
             Ok(answer) => match self.take(partitions, answer).await {
-                News::Some => {
+                PollOutcome::Some => {
                     self.backoff.reset();
                     if is_large { GATHER } else { self.answers.pause(Instant::now()) }
                 }
-                News::None if began.elapsed() >= HOLD / 2 => {
+                PollOutcome::None if began.elapsed() >= HOLD / 2 => {
                     self.backoff.reset();
                     Duration::ZERO
                 }
-                News::None | News::Failed => self.backoff.next_delay(),
+                PollOutcome::None | PollOutcome::Failed => self.backoff.next_delay(),
             },
             Err(error) => {
                 tracing::debug!(address = self.address, %error, "lost the broker connection used to watch end offsets");
@@ -294,7 +294,7 @@ impl Poll {
     }
 
     /// Publishes the watermarks in a response and recovers the partitions that failed.
-    async fn take(&self, partitions: &[(Partition, i64)], answer: FetchResponse) -> News {
+    async fn take(&self, partitions: &[(Partition, i64)], answer: FetchResponse) -> PollOutcome {
         let mut failed = Vec::new();
         let mut news = false;
         for topic in answer.responses {
@@ -314,11 +314,11 @@ impl Poll {
         }
         self.find_again(failed.iter()).await;
         if news {
-            News::Some
+            PollOutcome::Some
         } else if failed.is_empty() {
-            News::None
+            PollOutcome::None
         } else {
-            News::Failed
+            PollOutcome::Failed
         }
     }
 
@@ -349,7 +349,7 @@ fn is_large(answer: &FetchResponse) -> bool {
 }
 
 /// The outcome of one poll.
-enum News {
+enum PollOutcome {
     Some,
     None,
     Failed,

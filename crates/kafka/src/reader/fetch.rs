@@ -13,7 +13,7 @@ use crate::network::cluster::{Cluster, Failure, Leader};
 use crate::reader::{Fetched, ReadRecord, Watermarks};
 
 /// Maximum number of 1 MiB fetches in a search for a batch.
-const SEARCHED: usize = 64;
+const MAX_SEARCH_FETCHES: usize = 64;
 
 /// Fetches committed records from `offset` on, once, without waiting for new ones.
 pub(crate) async fn fetch(
@@ -32,14 +32,14 @@ pub(crate) async fn fetch(
 }
 
 /// Returns the base offset of the first `wanted` batch from `offset` on, including uncommitted
-/// batches. Returns `None` if it is not found within [`SEARCHED`] fetches.
+/// batches. Returns `None` if it is not found within [`MAX_SEARCH_FETCHES`] fetches.
 pub(crate) async fn find(
     cluster: &Cluster,
     place: (&str, i32),
     mut offset: i64,
     wanted: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Option<i64>, Failure> {
-    for _ in 0..SEARCHED {
+    for _ in 0..MAX_SEARCH_FETCHES {
         let uncommitted = FetchRequest { isolation_level: 0, ..request(Vec::new(), 1 << 20) };
         let data = ask(cluster, place, offset, uncommitted).await?;
         for batch in batches(data.records.unwrap_or_default().into_bytes()).map_while(Result::ok) {

@@ -25,7 +25,7 @@ use crate::partition::Partition;
 use crate::partition::archive::check_empty;
 use crate::partition::archive::error::CopyError;
 use crate::partition::archive::manifest::{PartitionManifest, SegmentManifest, TopicManifest};
-use crate::partition::archive::segment_copy::{CopyProgress, Extract, is_there, make_folder};
+use crate::partition::archive::segment_copy::{CopyProgress, SegmentRange, is_there, make_folder};
 use crate::segment::Segment;
 use crate::wall_clock::now_ms;
 use crate::{Log, LogError, TopicInfo, Watermarks};
@@ -65,14 +65,14 @@ pub struct BackupSummary {
 }
 
 /// A topic and the watermarks of its partitions at the time of the backup.
-struct Instant {
+struct TopicSnapshot {
     topic: TopicInfo,
     partitions: Vec<(Arc<Partition>, Watermarks)>,
 }
 
 /// The segment ranges to copy from one partition, and its manifest.
 struct Plan {
-    extracts: Vec<Extract>,
+    extracts: Vec<SegmentRange>,
     manifest: PartitionManifest,
 }
 
@@ -110,7 +110,7 @@ impl Log {
 
 impl Inner {
     /// Captures the watermarks of all topics at one moment, internal topics first.
-    fn instant(&self) -> Vec<Instant> {
+    fn instant(&self) -> Vec<TopicSnapshot> {
         let mut topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         topics.sort_by_key(|topic| (!is_internal(&topic.info.name), topic.info.name.clone()));
         let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
@@ -122,7 +122,7 @@ impl Inner {
         let at = |topic: Topic| {
             let rest = positions.split_off(topic.partitions.len());
             let now = std::mem::replace(&mut positions, rest);
-            Instant {
+            TopicSnapshot {
                 topic: topic.info,
                 partitions: topic.partitions.into_iter().zip(now).collect(),
             }
@@ -178,9 +178,9 @@ impl Target {
     /// Plans the copy of each topic and adds its size to the expected progress.
     fn plan(
         &self,
-        instants: Vec<Instant>,
+        instants: Vec<TopicSnapshot>,
         progress: &CopyProgress,
-    ) -> Result<Vec<(Instant, Vec<Plan>)>, CopyError> {
+    ) -> Result<Vec<(TopicSnapshot, Vec<Plan>)>, CopyError> {
         let mut plans = Vec::with_capacity(instants.len());
         for instant in instants {
             let planned: Vec<Plan> = instant
@@ -198,7 +198,7 @@ impl Target {
     fn copy(
         &self,
         cluster_id: String,
-        instant: &Instant,
+        instant: &TopicSnapshot,
         plans: Vec<Plan>,
         copied: &mut u64,
         progress: &CopyProgress,
@@ -244,7 +244,7 @@ impl Target {
         &self,
         id: Uuid,
         index: usize,
-        extract: &Extract,
+        extract: &SegmentRange,
         folder: &Path,
     ) -> Result<Option<SegmentManifest>, CopyError> {
         let known = self.before.get(&(id, index)).into_iter().flatten();
@@ -338,7 +338,7 @@ impl Plan {
             let next = segments.get(number + 1).map(|next| next.base_offset);
             extracts.extend(extract(segment, next, end)?);
         }
-        let first = extracts.first().map(Extract::base_offset);
+        let first = extracts.first().map(SegmentRange::base_offset);
         let log_start = first.map_or(end, |first| first.max(now.log_start));
         let next_offset = extracts.last().map_or(end, |last| last.next_offset);
         let manifest = PartitionManifest {
@@ -358,10 +358,10 @@ fn extract(
     segment: &Arc<Segment>,
     next: Option<i64>,
     end: i64,
-) -> Result<Option<Extract>, LogError> {
+) -> Result<Option<SegmentRange>, LogError> {
     match next {
         _ if segment.base_offset >= end => Ok(None),
-        Some(next) if next <= end => Extract::whole(segment),
-        _ => Extract::below(segment, end),
+        Some(next) if next <= end => SegmentRange::whole(segment),
+        _ => SegmentRange::below(segment, end),
     }
 }

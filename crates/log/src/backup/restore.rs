@@ -19,9 +19,9 @@ use crate::partition::Partition;
 use crate::partition::archive::error::CopyError;
 use crate::partition::archive::manifest::{PartitionManifest, TopicManifest};
 use crate::partition::archive::segment_copy::{CopyProgress, put_back};
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::leader_epochs::LeaderEpochs;
-use crate::partition::recovery::Ended;
+use crate::partition::recovery::ShutdownKind;
 use crate::segment::Segment;
 use crate::topic::catalog::{Catalog, Stage, Stored};
 use crate::topic::check_name;
@@ -61,7 +61,7 @@ pub fn restore(
     let mut catalog = Catalog::open(Arc::clone(&fs), data_dir)?;
     let mut stored = Vec::with_capacity(backup.topics.len());
     for topic in &backup.topics {
-        let place = |index| Place {
+        let place = |index| PartitionDir {
             fs: Arc::clone(&fs),
             dir: data_dir.join(format!("{}-{index}", topic.topic)),
             topic: topic.topic.clone(),
@@ -169,7 +169,7 @@ impl Inner {
         }
         let topic = self.topic(info);
         for partition in &topic.partitions {
-            partition.open(Ended::Uncleanly, now_ms());
+            partition.open(ShutdownKind::Uncleanly, now_ms());
             partition.abort_open();
         }
         self.topics.write().insert(name.to_owned(), topic);
@@ -230,7 +230,7 @@ fn restored(topics: &[TopicManifest], new_id: Option<Uuid>) -> Restored {
 fn put_partitions(
     backup: &BackupReader,
     topic: &TopicManifest,
-    place: impl Fn(i32) -> Place,
+    place: impl Fn(i32) -> PartitionDir,
     progress: &CopyProgress,
 ) -> Result<(), CopyError> {
     for (index, partition) in topic.partitions.iter().enumerate() {
@@ -245,7 +245,7 @@ fn put_partitions(
 fn put_partition(
     partition: &PartitionManifest,
     from: &Path,
-    place: &Place,
+    place: &PartitionDir,
     progress: &CopyProgress,
 ) -> Result<(), CopyError> {
     let fs = place.fs.as_ref();

@@ -6,15 +6,15 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use highwater_protocol::records::{Batch, BatchError, BatchHeader, DECOMPRESSED_MAX, RecordRef};
 
-use super::cleaned_transactions::{CleanedTransactions, MarkerFate};
+use super::cleaned_transactions::{CleanedTransactions, MarkerDecision};
 use super::offset_map::OffsetMap;
 use crate::EndMarker;
-use crate::producer::state::Kept;
+use crate::producer::state::ProducerSnapshotEntry;
 use crate::segment::transaction_index::Entry;
 
 /// The result of filtering one batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Left {
+pub(crate) enum FilteredBatch {
     /// The batch is retained unchanged.
     AsItIs,
     /// The batch is replaced by these bytes.
@@ -29,7 +29,7 @@ pub(crate) struct BatchFilter<'a> {
     now_ms: i64,
     delete_retention_ms: i64,
     transactions: CleanedTransactions,
-    last: HashMap<i64, Kept>,
+    last: HashMap<i64, ProducerSnapshotEntry>,
     entries: Vec<Entry>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> BatchFilter<'a> {
 
     /// Updates the producers' current state. Each producer's last batch is retained, even if empty,
     /// so that sequence numbers can be recovered without a snapshot.
-    pub(super) fn set_producers(&mut self, kept: Vec<Kept>) {
+    pub(super) fn set_producers(&mut self, kept: Vec<ProducerSnapshotEntry>) {
         self.last = kept.into_iter().map(|kept| (kept.producer_id, kept)).collect();
     }
 
@@ -64,7 +64,11 @@ impl<'a> BatchFilter<'a> {
 
     /// Filters the next batch. The last batch of a segment is retained, even if empty, so that the
     /// segment ends where the next one begins.
-    pub(super) fn keep(&mut self, batch: &Batch, is_last: bool) -> Result<Left, BatchError> {
+    pub(super) fn keep(
+        &mut self,
+        batch: &Batch,
+        is_last: bool,
+    ) -> Result<FilteredBatch, BatchError> {
         let header = &batch.header;
         let marker_may_go = header.is_control() && self.marker_may_go(batch);
         let goes = if header.is_control() {
@@ -83,16 +87,16 @@ impl<'a> BatchFilter<'a> {
         let horizon = (waits && header.delete_horizon().is_none())
             .then(|| self.now_ms.saturating_add(self.delete_retention_ms));
         if selection.is_whole() && horizon.is_none() {
-            return Ok(Left::AsItIs);
+            return Ok(FilteredBatch::AsItIs);
         }
-        Ok(Left::Written(selection.rewrite(horizon)?))
+        Ok(FilteredBatch::Written(selection.rewrite(horizon)?))
     }
 
     fn marker_may_go(&mut self, batch: &Batch) -> bool {
         let kind = EndMarker::parse(batch).map(|marker| marker.kind);
         match self.transactions.meets_marker(&batch.header, kind) {
-            MarkerFate::MayGo => true,
-            MarkerFate::Stays(entry) => {
+            MarkerDecision::MayGo => true,
+            MarkerDecision::Stays(entry) => {
                 self.entries.extend(entry);
                 false
             }
@@ -110,18 +114,18 @@ impl<'a> BatchFilter<'a> {
         is_newest && (record.has_value || waits())
     }
 
-    fn emptied(&self, batch: &Batch, is_last: bool) -> Left {
+    fn emptied(&self, batch: &Batch, is_last: bool) -> FilteredBatch {
         let header = &batch.header;
         match (self.is_last_of_producer(header), is_last) {
-            (false, false) => Left::Nothing,
-            _ if header.record_count == 0 => Left::AsItIs,
+            (false, false) => FilteredBatch::Nothing,
+            _ if header.record_count == 0 => FilteredBatch::AsItIs,
             // Kafka empties this marker. An empty marker would carry neither its producer epoch nor
             // its coordinator epoch, so recovery without a snapshot would accept batches of the
             // previous epoch.
-            (true, _) if header.is_control() => Left::AsItIs,
+            (true, _) if header.is_control() => FilteredBatch::AsItIs,
             // As in Kafka, the maximum timestamp may belong to a removed record.
-            (true, _) => Left::Written(batch.emptied(header.max_timestamp)),
-            (false, true) => Left::Written(batch.emptied(-1)),
+            (true, _) => FilteredBatch::Written(batch.emptied(header.max_timestamp)),
+            (false, true) => FilteredBatch::Written(batch.emptied(-1)),
         }
     }
 
@@ -185,9 +189,9 @@ mod tests {
         let mut left = Vec::new();
         for (number, batch) in log.iter().enumerate() {
             match filter.keep(batch, number + 1 == log.len()).unwrap() {
-                Left::AsItIs => left.push(batch.clone()),
-                Left::Written(bytes) => left.push(Batch::parse(&bytes).unwrap()),
-                Left::Nothing => {}
+                FilteredBatch::AsItIs => left.push(batch.clone()),
+                FilteredBatch::Written(bytes) => left.push(Batch::parse(&bytes).unwrap()),
+                FilteredBatch::Nothing => {}
             }
         }
         left
@@ -244,8 +248,8 @@ mod tests {
         builder.push(9, Some(b"key"), None, &[]);
         let batch = Batch::parse(&builder.build().unwrap()).unwrap();
         let mut filter = BatchFilter::new(&map, &[], NOW, RETENTION);
-        assert_eq!(filter.keep(&batch, false).unwrap(), Left::Nothing);
-        let mut kept = Kept {
+        assert_eq!(filter.keep(&batch, false).unwrap(), FilteredBatch::Nothing);
+        let mut kept = ProducerSnapshotEntry {
             producer_id: 7,
             epoch: 2,
             last_sequence: 31,
@@ -256,14 +260,20 @@ mod tests {
             open: None,
         };
         filter.set_producers(vec![kept]);
-        let Left::Written(bytes) = filter.keep(&batch, false).unwrap() else { panic!("it went") };
+        let FilteredBatch::Written(bytes) = filter.keep(&batch, false).unwrap() else {
+            panic!("it went")
+        };
         let empty = Batch::parse(&bytes).unwrap();
         assert_eq!((empty.header.record_count, empty.header.last_offset()), (0, 11));
         assert_eq!((empty.header.base_sequence, empty.header.max_timestamp), (30, 9));
-        assert_eq!(filter.keep(&empty, false).unwrap(), Left::AsItIs);
+        assert_eq!(filter.keep(&empty, false).unwrap(), FilteredBatch::AsItIs);
         kept.last_offset = 80;
         filter.set_producers(vec![kept]);
-        assert_eq!(filter.keep(&empty, false).unwrap(), Left::Nothing, "it sent another one");
+        assert_eq!(
+            filter.keep(&empty, false).unwrap(),
+            FilteredBatch::Nothing,
+            "it sent another one"
+        );
     }
 
     #[test]
@@ -279,13 +289,18 @@ mod tests {
         let keep = |marker: &Batch, now_ms: i64| {
             BatchFilter::new(&map, &[], now_ms, RETENTION).keep(marker, false).unwrap()
         };
-        let Left::Written(bytes) = keep(&marker, NOW) else { panic!("no horizon was set") };
+        let FilteredBatch::Written(bytes) = keep(&marker, NOW) else {
+            panic!("no horizon was set")
+        };
         let waiting = Batch::parse(&bytes).unwrap();
         assert_eq!(waiting.header.delete_horizon(), Some(NOW + RETENTION));
         assert_eq!(records(&waiting), records(&marker));
-        assert_eq!(keep(&waiting, NOW + RETENTION - 1), Left::AsItIs);
-        assert_eq!(keep(&waiting, NOW + RETENTION), Left::Nothing);
+        assert_eq!(keep(&waiting, NOW + RETENTION - 1), FilteredBatch::AsItIs);
+        assert_eq!(keep(&waiting, NOW + RETENTION), FilteredBatch::Nothing);
         let mut filter = BatchFilter::new(&map, &[], NOW + RETENTION, RETENTION);
-        assert!(matches!(filter.keep(&waiting, true).unwrap(), Left::Written(_)), "the last one");
+        assert!(
+            matches!(filter.keep(&waiting, true).unwrap(), FilteredBatch::Written(_)),
+            "the last one"
+        );
     }
 }

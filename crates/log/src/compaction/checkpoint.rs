@@ -7,7 +7,7 @@
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::partition::Partition;
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::recovery::recovery_point;
 
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 const CLEANED_TO: &str = "cleaner-checkpoint";
 const POINT: &str = "compaction-point";
 
-impl Place {
+impl PartitionDir {
     /// Returns the offset below which batches may be missing, or 0 if the partition was never
     /// compacted.
     pub(crate) fn read_compaction_point(&self) -> Result<i64, LogError> {

@@ -5,7 +5,7 @@ use crate::topic::config::Compaction;
 
 /// Summary of a closed segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Closed {
+pub(crate) struct ClosedSegment {
     pub(crate) base: i64,
     /// The offset after the segment's last record.
     pub(crate) end: i64,
@@ -42,11 +42,16 @@ pub(crate) struct Cleanable {
 
 impl Cleanable {
     /// Computes the cleanable range. `closed` lists the closed segments, oldest first.
-    pub(crate) fn of(closed: &[Closed], bounds: &Bounds, config: &Compaction, now_ms: i64) -> Self {
+    pub(crate) fn of(
+        closed: &[ClosedSegment],
+        bounds: &Bounds,
+        config: &Compaction,
+        now_ms: i64,
+    ) -> Self {
         let first_dirty = bounds.first_dirty();
-        let is_dirty = |segment: &&Closed| segment.end > first_dirty;
+        let is_dirty = |segment: &&ClosedSegment| segment.end > first_dirty;
         let young = now_ms.saturating_sub(config.min_lag_ms);
-        let too_young = |segment: &&Closed| {
+        let too_young = |segment: &&ClosedSegment| {
             config.min_lag_ms > 0 && is_dirty(segment) && segment.greatest > young
         };
         let covered =
@@ -97,11 +102,11 @@ mod tests {
     use super::*;
     use crate::TopicConfig;
 
-    fn closed(base: i64, end: i64, time: i64) -> Closed {
-        Closed { base, end, size: 100, greatest: time, first: time }
+    fn closed(base: i64, end: i64, time: i64) -> ClosedSegment {
+        ClosedSegment { base, end, size: 100, greatest: time, first: time }
     }
 
-    fn three() -> [Closed; 3] {
+    fn three() -> [ClosedSegment; 3] {
         [closed(0, 10, 100), closed(10, 20, 200), closed(20, 30, 300)]
     }
 

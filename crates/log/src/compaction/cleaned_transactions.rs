@@ -28,7 +28,7 @@ pub(crate) struct CleanedTransactions {
 
 /// Compaction's decision about a transaction marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MarkerFate {
+pub(crate) enum MarkerDecision {
     /// The marker is retained because its transaction still has a batch. An abort marker carries
     /// its index entry.
     Stays(Option<Entry>),
@@ -70,19 +70,19 @@ impl CleanedTransactions {
         &mut self,
         header: &BatchHeader,
         kind: Option<MarkerKind>,
-    ) -> MarkerFate {
+    ) -> MarkerDecision {
         self.reach(header);
         match kind {
             Some(MarkerKind::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(Ongoing { entry, is_seen: true }) => MarkerFate::Stays(Some(entry)),
-                _ => MarkerFate::MayGo,
+                Some(Ongoing { entry, is_seen: true }) => MarkerDecision::Stays(Some(entry)),
+                _ => MarkerDecision::MayGo,
             },
             Some(MarkerKind::Commit) if self.committed.remove(&header.producer_id) => {
-                MarkerFate::Stays(None)
+                MarkerDecision::Stays(None)
             }
-            Some(MarkerKind::Commit) => MarkerFate::MayGo,
-            None if header.record_count == 0 => MarkerFate::MayGo,
-            None => MarkerFate::Stays(None),
+            Some(MarkerKind::Commit) => MarkerDecision::MayGo,
+            None if header.record_count == 0 => MarkerDecision::MayGo,
+            None => MarkerDecision::Stays(None),
         }
     }
 
@@ -132,11 +132,11 @@ mod tests {
         let mut walk = CleanedTransactions::new(&[aborted, entry(7, 20, 21)]);
         assert!(!walk.meets_batch(&header(1, 7, false)), "an earlier one, which was committed");
         let commit = walk.meets_marker(&header(2, 7, true), Some(MarkerKind::Commit));
-        assert_eq!(commit, MarkerFate::Stays(None));
+        assert_eq!(commit, MarkerDecision::Stays(None));
         assert!(walk.meets_batch(&header(3, 7, false)));
         assert!(!walk.meets_batch(&header(4, 8, false)), "another producer");
         let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
-        assert_eq!(abort, MarkerFate::Stays(Some(aborted)));
+        assert_eq!(abort, MarkerDecision::Stays(Some(aborted)));
         assert!(!walk.meets_batch(&header(7, 7, false)));
     }
 
@@ -151,11 +151,11 @@ mod tests {
     fn marker_is_removable_when_no_batch_is_left() {
         let mut walk = CleanedTransactions::new(&[entry(7, 3, 6)]);
         let abort = walk.meets_marker(&header(6, 7, true), Some(MarkerKind::Abort));
-        assert_eq!(abort, MarkerFate::MayGo);
+        assert_eq!(abort, MarkerDecision::MayGo);
         let commit = walk.meets_marker(&header(9, 7, true), Some(MarkerKind::Commit));
-        assert_eq!(commit, MarkerFate::MayGo);
-        assert_eq!(walk.meets_marker(&header(9, 7, true), None), MarkerFate::Stays(None));
+        assert_eq!(commit, MarkerDecision::MayGo);
+        assert_eq!(walk.meets_marker(&header(9, 7, true), None), MarkerDecision::Stays(None));
         let empty = BatchHeader { record_count: 0, ..header(9, 7, true) };
-        assert_eq!(walk.meets_marker(&empty, None), MarkerFate::MayGo);
+        assert_eq!(walk.meets_marker(&empty, None), MarkerDecision::MayGo);
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX};
 
-use super::batch_filter::{BatchFilter, Left};
-use super::cleanable::{Bounds, Cleanable, Closed};
+use super::batch_filter::{BatchFilter, FilteredBatch};
+use super::cleanable::{Bounds, Cleanable, ClosedSegment};
 use super::cleaned_transactions::CleanedTransactions;
 use super::offset_map::OffsetMap;
 use super::throttle::Throttle;
@@ -21,7 +21,7 @@ use crate::{EndMarker, LogError};
 
 /// The time and resource limits of a compaction pass.
 #[derive(Debug)]
-pub(crate) struct Means {
+pub(crate) struct PassLimits {
     pub(crate) now_ms: i64,
     /// Memory limit of the offset map, in bytes.
     pub(crate) buffer_bytes: usize,
@@ -30,7 +30,7 @@ pub(crate) struct Means {
 
 /// Statistics of a compaction pass.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Cleaned {
+pub(crate) struct PassStats {
     pub(crate) bytes_read: u64,
     pub(crate) bytes_written: u64,
     pub(crate) records_removed: u64,
@@ -64,8 +64,10 @@ impl Partition {
             stable: self.clean_bound(positions.stable.offset, &config, now_ms),
             cleaned_to: self.cleaned_to(),
         };
-        let closed: Vec<Closed> =
-            segments.windows(2).map(|pair| Closed::of(pair, &config)).collect::<Result<_, _>>()?;
+        let closed: Vec<ClosedSegment> = segments
+            .windows(2)
+            .map(|pair| ClosedSegment::of(pair, &config))
+            .collect::<Result<_, _>>()?;
         Ok(Some(Cleanable::of(&closed, &bounds, &config.compaction, now_ms)))
     }
 
@@ -82,11 +84,15 @@ impl Partition {
     /// # Errors
     /// An I/O error or [`LogError::Damaged`]. The partition keeps its old segments or reopens
     /// itself.
-    pub(crate) fn clean(&self, cleanable: &Cleanable, means: &Means) -> Result<Cleaned, LogError> {
+    pub(crate) fn clean(
+        &self,
+        cleanable: &Cleanable,
+        means: &PassLimits,
+    ) -> Result<PassStats, LogError> {
         // Serializes passes. Topic deletion also waits for this lock.
         let _cleaning = self.cleaning.lock();
         let epoch = self.positions().leader_epoch;
-        let mut cleaned = Cleaned::default();
+        let mut cleaned = PassStats::default();
         let done = self.clean_segments(cleanable, means, epoch, &mut cleaned);
         match done {
             Ok(is_complete) => cleaned.is_complete = is_complete,
@@ -100,9 +106,9 @@ impl Partition {
     fn clean_segments(
         &self,
         cleanable: &Cleanable,
-        means: &Means,
+        means: &PassLimits,
         epoch: i32,
-        cleaned: &mut Cleaned,
+        cleaned: &mut PassStats,
     ) -> Result<bool, LogError> {
         self.check_usable()?;
         let config = self.config();
@@ -144,7 +150,7 @@ impl Partition {
         segments: &[Arc<Segment>],
         cleanable: &Cleanable,
         aborted: &[Entry],
-        means: &Means,
+        means: &PassLimits,
     ) -> Result<Option<OffsetMap>, LogError> {
         let start = cleanable.first_dirty;
         let records = (cleanable.end - start).unsigned_abs();
@@ -175,8 +181,8 @@ impl Partition {
         &self,
         group: &[Arc<Segment>],
         filter: &mut BatchFilter<'_>,
-        means: &Means,
-        cleaned: &mut Cleaned,
+        means: &PassLimits,
+        cleaned: &mut PassStats,
     ) -> Result<Option<Rewritten>, LogError> {
         let Some(first) = group.first() else { return Ok(None) };
         let base = first.base_offset;
@@ -204,8 +210,8 @@ impl Partition {
         group: &[Arc<Segment>],
         into: &Segment,
         filter: &mut BatchFilter<'_>,
-        means: &Means,
-        cleaned: &mut Cleaned,
+        means: &PassLimits,
+        cleaned: &mut PassStats,
     ) -> Result<Option<bool>, LogError> {
         let interval = self.config().index_interval_bytes;
         let end = group.last().map_or(0, |segment| segment.segment_end().next_offset);
@@ -220,7 +226,7 @@ impl Partition {
                 let left = filter
                     .keep(&batch, is_last)
                     .map_err(|error| segment.damaged(0, error.to_string()))?;
-                is_changed |= left != Left::AsItIs;
+                is_changed |= left != FilteredBatch::AsItIs;
                 let stamped = stamped(&batch, left).map_err(|error| segment.damaged(0, error))?;
                 cleaned.count(&batch, stamped.as_ref());
                 if let Some(stamped) = stamped {
@@ -231,7 +237,7 @@ impl Partition {
         Ok(Some(is_changed))
     }
 
-    fn goes_on(&self, means: &Means, bytes: usize) -> bool {
+    fn goes_on(&self, means: &PassLimits, bytes: usize) -> bool {
         means.throttle.passes(bytes as u64) && self.check_usable().is_ok()
     }
 
@@ -249,7 +255,7 @@ impl Partition {
     }
 }
 
-impl Closed {
+impl ClosedSegment {
     /// Summarizes the first segment of `pair`. The second segment supplies its end offset.
     fn of(pair: &[Arc<Segment>], config: &TopicConfig) -> Result<Self, LogError> {
         let [segment, next] = pair else { return Err(LogError::Closed) };
@@ -265,7 +271,7 @@ impl Closed {
     }
 }
 
-impl Cleaned {
+impl PassStats {
     fn count(&mut self, batch: &Batch, left: Option<&Stamped>) {
         self.bytes_read += batch.bytes.len() as u64;
         self.bytes_written += left.map_or(0, |left| left.bytes.len() as u64);
@@ -314,11 +320,11 @@ fn note(
     Ok(fits)
 }
 
-fn stamped(batch: &Batch, left: Left) -> Result<Option<Stamped>, String> {
+fn stamped(batch: &Batch, left: FilteredBatch) -> Result<Option<Stamped>, String> {
     let batch = match left {
-        Left::Nothing => return Ok(None),
-        Left::AsItIs => batch.clone(),
-        Left::Written(bytes) => Batch::parse(&bytes).map_err(|error| error.to_string())?,
+        FilteredBatch::Nothing => return Ok(None),
+        FilteredBatch::AsItIs => batch.clone(),
+        FilteredBatch::Written(bytes) => Batch::parse(&bytes).map_err(|error| error.to_string())?,
     };
     Ok(Some(Stamped { header: batch.header, bytes: batch.bytes }))
 }

@@ -15,7 +15,7 @@ use crate::disk::atomic_file::{self, with_ending};
 use crate::disk::file_name::{self, CLEANED, FileKind};
 use crate::disk::fs::OpenMode;
 use crate::partition::Partition;
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::truncate::KINDS;
 use crate::segment::Segment;
 use crate::segment::scan::{Depth, Scan, Step};
@@ -70,7 +70,7 @@ impl Partition {
     }
 }
 
-impl Place {
+impl PartitionDir {
     fn path(&self, base: i64, kind: FileKind) -> PathBuf {
         file_name::path(&self.dir, base, kind)
     }

@@ -81,7 +81,7 @@ const ALL: u64 = u64::MAX;
 
 /// One partition's contribution to the log's total size.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub(crate) struct PartitionUsage {
     pub(crate) space: Arc<Space>,
     held: AtomicU64,
 }
@@ -167,7 +167,7 @@ impl Space {
     }
 }
 
-impl Share {
+impl PartitionUsage {
     /// Creates the share of an empty partition.
     pub(crate) fn new(space: Arc<Space>) -> Self {
         Self { space, held: AtomicU64::new(0) }
@@ -196,7 +196,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for PartitionUsage {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn the_log_is_full_from_a_rejection_until_there_is_room() {
         let space = limited(100);
-        let share = Share::new(Arc::clone(&space));
+        let share = PartitionUsage::new(Arc::clone(&space));
         let since = |now_ms| space.usage(None, now_ms).full.map(|full| full.since_ms);
         share.set(90);
         assert_eq!(since(1), None);
@@ -236,7 +236,8 @@ mod tests {
     #[test]
     fn shares_add_up_and_are_released_on_drop() {
         let space = limited(100);
-        let (one, other) = (Share::new(Arc::clone(&space)), Share::new(Arc::clone(&space)));
+        let (one, other) =
+            (PartitionUsage::new(Arc::clone(&space)), PartitionUsage::new(Arc::clone(&space)));
         one.grow(60);
         other.set(40);
         assert!(one.check(0, false).is_ok());

@@ -8,7 +8,7 @@ use crate::LogError;
 
 /// Suffix of the marker that records a failed fsync of a file. The marker matters only while the
 /// page cache survives, so it need not be durable.
-const NOTE: &str = "-unsynced";
+const UNSYNCED_SUFFIX: &str = "-unsynced";
 
 /// Bytes copied at a time.
 const PIECE: u64 = 1 << 20;
@@ -17,7 +17,7 @@ const PIECE: u64 = 1 << 20;
 /// without writing them, and a later fsync would falsely succeed. The content is then copied to a
 /// new file, also on later attempts.
 pub(crate) fn settle(fs: &dyn FileSystem, path: &Path, file: &dyn File) -> Result<(), LogError> {
-    let note = with_ending(path, NOTE);
+    let note = with_ending(path, UNSYNCED_SUFFIX);
     if !fs.exists(&note).map_err(LogError::io("open", &note))? {
         if site!("settle.data", file.sync_data()).is_ok() {
             return Ok(());

@@ -7,7 +7,7 @@ use crate::background::Stop;
 use crate::counters;
 use crate::log::{Inner, Topic};
 use crate::partition::archive::Archive;
-use crate::retention::{Spare, retained};
+use crate::retention::{RetentionExemption, retained};
 
 /// Interval between checks for closed segments.
 const EVERY: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ impl Inner {
         if !without {
             return 0;
         }
-        let removed = retained(&self.partitions(), Spare::Held, now_ms);
+        let removed = retained(&self.partitions(), RetentionExemption::Held, now_ms);
         if removed > 0 {
             counters::unarchived(removed);
             tracing::error!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::counters;
 use crate::log::{Inner, Topic};
-use crate::retention::{Spare, retained};
+use crate::retention::{RetentionExemption, retained};
 use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
@@ -51,7 +51,8 @@ impl Inner {
     /// rejected. Returns the number of deleted segments.
     pub(crate) fn break_holds(&self, now_ms: i64) -> usize {
         let works = self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
-        let spare = if works { Spare::Unarchived } else { Spare::Nothing };
+        let spare =
+            if works { RetentionExemption::Unarchived } else { RetentionExemption::Nothing };
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         let held = topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();

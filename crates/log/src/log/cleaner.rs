@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::background::Stop;
 use crate::compaction::cleanable::Cleanable;
-use crate::compaction::pass::{Cleaned, Means};
+use crate::compaction::pass::{PassLimits, PassStats};
 use crate::compaction::throttle::Throttle;
 use crate::counters;
 use crate::log::Inner;
@@ -35,7 +35,7 @@ impl Default for CompactionConfig {
 /// Compacts partitions until the thread is stopped.
 pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
     while stop.pause(config.interval) {
-        let means = || Means {
+        let means = || PassLimits {
             now_ms: now_ms(),
             buffer_bytes: config.buffer_bytes,
             throttle: Throttle::new(config.bytes_per_second, stop.clone()),
@@ -53,7 +53,7 @@ impl Inner {
     pub(crate) fn run_compaction(&self, now_ms: i64) -> usize {
         let buffer_bytes = self.config.compaction.buffer_bytes;
         let throttle = Throttle::new(None, Stop::default());
-        let means = Means { now_ms, buffer_bytes, throttle };
+        let means = PassLimits { now_ms, buffer_bytes, throttle };
         let mut passes = 0;
         while let Some((partition, cleanable)) = self.dirtiest(now_ms)
             && partition.clean_and_tell(&cleanable, &means)
@@ -87,7 +87,7 @@ impl Inner {
 impl Partition {
     /// Runs a pass and records its metrics. A failure is logged and retried after a backoff.
     /// Returns false if the pass was abandoned.
-    fn clean_and_tell(&self, cleanable: &Cleanable, means: &Means) -> bool {
+    fn clean_and_tell(&self, cleanable: &Cleanable, means: &PassLimits) -> bool {
         let began = Instant::now();
         let partition = self.place.name();
         match self.clean(cleanable, means) {
@@ -95,9 +95,9 @@ impl Partition {
                 if cleaned.is_complete {
                     *self.uncleanable.lock() = Retry::default();
                 }
-                let Cleaned { bytes_read, bytes_written, records_removed, .. } = cleaned;
+                let PassStats { bytes_read, bytes_written, records_removed, .. } = cleaned;
                 counters::cleaned(bytes_read, bytes_written, records_removed, began.elapsed());
-                let Cleaned { bytes_read, bytes_written, records_removed, .. } = cleaned;
+                let PassStats { bytes_read, bytes_written, records_removed, .. } = cleaned;
                 tracing::debug!(partition, bytes_read, bytes_written, records_removed, "compacted");
                 cleaned.is_complete
             }

@@ -21,9 +21,9 @@ use crate::disk::reserve::{Purpose, Reserve};
 use crate::disk::space::{Space, Usage};
 use crate::partition::Partition;
 use crate::partition::archive::{Archive, ArchiveConfig};
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::flush::FlushQueue;
-use crate::partition::recovery::Ended;
+use crate::partition::recovery::ShutdownKind;
 use crate::partition::recovery::progress::RecoveryProgress;
 use crate::topic::catalog::{Catalog, Stage, Stored};
 use crate::topic::hold;
@@ -204,8 +204,9 @@ impl Log {
                     let topic = self.inner.topic(stored.info(&name)?);
                     for partition in &topic.partitions {
                         let log_end = log_ends.get(&partition.place.name());
-                        let ended =
-                            log_end.map_or(Ended::Uncleanly, |&log_end| Ended::Cleanly { log_end });
+                        let ended = log_end.map_or(ShutdownKind::Uncleanly, |&log_end| {
+                            ShutdownKind::Cleanly { log_end }
+                        });
                         let found = partition.open(ended, now_ms());
                         let name = partition.place.name();
                         self.inner.opening.one_more(name, log_end.is_some(), found);
@@ -543,8 +544,8 @@ impl Inner {
         Ok(topic.info.clone())
     }
 
-    pub(crate) fn place(&self, topic: &str, topic_id: Uuid, index: i32) -> Place {
-        Place {
+    pub(crate) fn place(&self, topic: &str, topic_id: Uuid, index: i32) -> PartitionDir {
+        PartitionDir {
             fs: Arc::clone(&self.directory.fs),
             dir: self.directory.dir.join(format!("{topic}-{index}")),
             topic: topic.to_owned(),
@@ -697,7 +698,7 @@ impl Drop for Inner {
 
 /// Opens a newly created partition.
 fn now_open(partition: &Partition) {
-    partition.open(Ended::Cleanly { log_end: 0 }, now_ms());
+    partition.open(ShutdownKind::Cleanly { log_end: 0 }, now_ms());
 }
 
 fn remove_folder(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {

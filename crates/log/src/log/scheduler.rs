@@ -8,7 +8,7 @@ use crate::background::Stop;
 use crate::disk::reserve::Purpose;
 use crate::log::Inner;
 use crate::partition::Partition;
-use crate::retention::{Spare, retained};
+use crate::retention::{RetentionExemption, retained};
 use crate::wall_clock::now_ms;
 use crate::{Flush, LogError, PartitionState};
 
@@ -79,7 +79,7 @@ impl Inner {
     pub(super) fn run_retention(&self, now_ms: i64) -> usize {
         self.expire_producers(now_ms);
         self.mark_broken_holds(now_ms);
-        retained(&self.partitions(), Spare::HeldAndUnarchived, now_ms)
+        retained(&self.partitions(), RetentionExemption::HeldAndUnarchived, now_ms)
     }
 }
 

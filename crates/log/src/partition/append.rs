@@ -14,7 +14,7 @@ use crate::disk::space::Rejection;
 use crate::partition::{Partition, Writer};
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::state::Origin;
-use crate::producer::state::{Sequenced, Verdict};
+use crate::producer::state::{DuplicateCheck, Sequenced};
 use crate::segment::end::LogPosition;
 use crate::segment::transaction_index::Entry;
 use crate::segment::{Segment, Stamped};
@@ -186,8 +186,8 @@ impl Partition {
             return Ok(None);
         };
         match writer.producers.check(&batch, origin)? {
-            Verdict::New => Ok(None),
-            Verdict::Duplicate { base_offset, last_offset, timestamp } => {
+            DuplicateCheck::New => Ok(None),
+            DuplicateCheck::Duplicate { base_offset, last_offset, timestamp } => {
                 // Kafka returns the batch's timestamp even if the topic does not use log append
                 // time.
                 let time = Some(timestamp).filter(|time| *time >= 0);

@@ -20,7 +20,7 @@ const METADATA: &str = "partition.metadata";
 
 /// A partition's identity and folder.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct PartitionDir {
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) dir: PathBuf,
     pub(crate) topic: String,
@@ -28,7 +28,7 @@ pub(crate) struct Place {
     pub(crate) topic_id: Uuid,
 }
 
-impl Place {
+impl PartitionDir {
     /// Returns the partition's name, `topic-index`, which is also its folder's name.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)

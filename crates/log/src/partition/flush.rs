@@ -31,7 +31,7 @@ struct Waiting {
 
 /// A partition's state in the flush pool.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(crate) enum FlushTurn {
+pub(crate) enum FlushState {
     /// No sync is requested.
     #[default]
     Idle,
@@ -98,14 +98,14 @@ impl Partition {
     pub(crate) fn request_flush(&self) {
         let mut turn = self.turn.lock();
         match *turn {
-            FlushTurn::Idle => {
+            FlushState::Idle => {
                 if let Some(me) = self.me.upgrade() {
-                    *turn = FlushTurn::Waiting;
+                    *turn = FlushState::Waiting;
                     self.queue.push(me);
                 }
             }
-            FlushTurn::Running => *turn = FlushTurn::RunningAgain,
-            FlushTurn::Waiting | FlushTurn::RunningAgain => {}
+            FlushState::Running => *turn = FlushState::RunningAgain,
+            FlushState::Waiting | FlushState::RunningAgain => {}
         }
     }
 
@@ -116,12 +116,12 @@ impl Partition {
     }
 
     fn take_turn(self: Arc<Self>) {
-        *self.turn.lock() = FlushTurn::Running;
+        *self.turn.lock() = FlushState::Running;
         // A failed sync has already poisoned the partition and notified the waiters.
         let _ = self.flush();
         let mut turn = self.turn.lock();
-        let again = *turn == FlushTurn::RunningAgain;
-        *turn = if again { FlushTurn::Waiting } else { FlushTurn::Idle };
+        let again = *turn == FlushState::RunningAgain;
+        *turn = if again { FlushState::Waiting } else { FlushState::Idle };
         drop(turn);
         if again {
             let queue = Arc::clone(&self.queue);

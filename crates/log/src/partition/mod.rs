@@ -28,7 +28,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
-use crate::disk::space::{Share, Space};
+use crate::disk::space::{PartitionUsage, Space};
 use crate::producer::state_manager::ProducerStateManager;
 use crate::producer::unstable_transactions::UnstableTransactions;
 use crate::retry::Retry;
@@ -37,19 +37,19 @@ use crate::segment::end::LogPosition;
 use crate::{Flush, LogError, PartitionState, TopicConfig, Watermarks};
 use append::Appended;
 use archive::Archive;
-use checkpoint::Place;
-use flush::{FlushQueue, FlushTurn};
+use checkpoint::PartitionDir;
+use flush::{FlushQueue, FlushState};
 use leader_epochs::LeaderEpochs;
 use positions::Positions;
-use recovery::progress::Found;
+use recovery::progress::RecoveryOutcome;
 use recovery::recovery_point::Written;
-use recovery::{Ended, Recovered, recover};
+use recovery::{Recovered, ShutdownKind, recover};
 use reopen::Reopening;
 
 /// One partition of a topic. All methods are thread-safe. Those that block on disk I/O say so.
 #[derive(Debug)]
 pub struct Partition {
-    pub(crate) place: Place,
+    pub(crate) place: PartitionDir,
     config: RwLock<Arc<TopicConfig>>,
     pub(crate) writer: Mutex<Writer>,
     /// The segments, oldest first. The last one is active. Empty until the partition is opened
@@ -62,7 +62,7 @@ pub struct Partition {
     /// The transactions that hold back the last stable offset.
     pub(crate) unstable: Mutex<UnstableTransactions>,
     fault: Mutex<Option<LogError>>,
-    pub(crate) share: Share,
+    pub(crate) share: PartitionUsage,
     /// The archive that receives closed segments before they are deleted.
     pub(crate) archive: Option<Arc<Archive>>,
     /// The topic's partition count.
@@ -79,7 +79,7 @@ pub struct Partition {
     pub(crate) unsynced_since_ms: AtomicI64,
     watermarks: watch::Sender<Watermarks>,
     pub(crate) queue: Arc<FlushQueue>,
-    pub(crate) turn: Mutex<FlushTurn>,
+    pub(crate) turn: Mutex<FlushState>,
     pub(crate) me: Weak<Self>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct Writer {
 impl Partition {
     /// Creates a partition that is offline until [`Partition::open`] succeeds.
     pub(crate) fn new(
-        place: Place,
+        place: PartitionDir,
         config: Arc<TopicConfig>,
         queue: Arc<FlushQueue>,
         space: Arc<Space>,
@@ -115,7 +115,7 @@ impl Partition {
             positions: Mutex::new(Positions::offline()),
             unstable: Mutex::default(),
             fault: Mutex::default(),
-            share: Share::new(space),
+            share: PartitionUsage::new(space),
             archive,
             siblings,
             is_full: AtomicBool::new(false),
@@ -131,7 +131,7 @@ impl Partition {
     }
 
     /// Creates the folder and files of a new partition.
-    pub(crate) fn create(place: &Place) -> Result<(), LogError> {
+    pub(crate) fn create(place: &PartitionDir) -> Result<(), LogError> {
         place.fs.create_dir(&place.dir).map_err(LogError::io("create", &place.dir))?;
         place.put_metadata()?;
         place.put_epochs(&LeaderEpochs::new())?;
@@ -141,7 +141,7 @@ impl Partition {
 
     /// Recovers and opens the partition. On error, the partition stays offline and records the
     /// cause.
-    pub(crate) fn open(&self, ended: Ended, now_ms: i64) -> Found {
+    pub(crate) fn open(&self, ended: ShutdownKind, now_ms: i64) -> RecoveryOutcome {
         let mut writer = self.writer.lock();
         let opened = self.recover(ended, now_ms).and_then(|mut found| {
             let batches_cut = found.batches_cut;
@@ -153,17 +153,17 @@ impl Partition {
                 site!("unclean_epoch.folder", self.place.sync_dir())?;
             }
             self.install(&mut writer, &mut self.segments.write(), found, now_ms)?;
-            Ok(if batches_cut { Found::Cut } else { Found::Whole })
+            Ok(if batches_cut { RecoveryOutcome::Cut } else { RecoveryOutcome::Whole })
         });
         opened.unwrap_or_else(|error| {
             tracing::error!(partition = self.place.name(), code = error.code(), %error, "a partition is offline");
             writer.retry.failed(now_ms);
             self.stop(PartitionState::Offline, error);
-            Found::Offline
+            RecoveryOutcome::Offline
         })
     }
 
-    pub(crate) fn recover(&self, ended: Ended, now_ms: i64) -> Result<Recovered, LogError> {
+    pub(crate) fn recover(&self, ended: ShutdownKind, now_ms: i64) -> Result<Recovered, LogError> {
         recover(&self.place, self.config().index_interval_bytes, ended, now_ms)
     }
 

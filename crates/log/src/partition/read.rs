@@ -14,7 +14,7 @@ use crate::{Aborted, LogError, Visible};
 
 /// The size limit of a read.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct ReadLimit {
     /// Maximum size, in bytes.
     most: usize,
     /// Whether the first batch is returned even if it exceeds the limit.
@@ -52,7 +52,12 @@ impl Partition {
         visible: Visible,
     ) -> Result<Option<Slice>, LogError> {
         self.check_readable()?;
-        self.slice_of(&self.segments.read(), offset, Room { most: max_bytes, min_one }, visible)
+        self.slice_of(
+            &self.segments.read(),
+            offset,
+            ReadLimit { most: max_bytes, min_one },
+            visible,
+        )
     }
 
     /// Like [`Partition::slice`] up to the last stable offset. Also returns the aborted
@@ -70,7 +75,7 @@ impl Partition {
         // Hold the lock for both lookups, so that retention cannot delete the slice's transaction
         // index.
         let segments = self.segments.read();
-        let room = Room { most: max_bytes, min_one };
+        let room = ReadLimit { most: max_bytes, min_one };
         let slice = self.slice_of(&segments, offset, room, Visible::LastStable)?;
         let with_aborted = |slice: Slice| {
             let aborted = aborted(&segments, offset, slice.next_offset())?;
@@ -109,7 +114,7 @@ impl Partition {
         &self,
         segments: &[Arc<Segment>],
         offset: i64,
-        room: Room,
+        room: ReadLimit,
         visible: Visible,
     ) -> Result<Option<Slice>, LogError> {
         let positions = self.positions();
@@ -170,7 +175,7 @@ fn extent(
     first: &BatchHeader,
     position: u64,
     limit: (u64, i64),
-    room: Room,
+    room: ReadLimit,
 ) -> Result<Option<(u64, i64)>, LogError> {
     let one = first.size() as u64;
     let most = room.most as u64;

@@ -11,7 +11,7 @@ const MOST_NAMED: usize = 100;
 
 /// The reason why a record is invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fault {
+enum RecordViolation {
     Keyless,
     Time(i64),
     /// The batch claims timestamp type `LogAppendTime`.
@@ -20,7 +20,7 @@ enum Fault {
 
 /// The validation rules for the records of one batch.
 #[derive(Clone, Copy)]
-struct Terms {
+struct RecordRules {
     keyless: bool,
     /// True if the batch has timestamp type `LogAppendTime`.
     claims: bool,
@@ -30,7 +30,7 @@ struct Terms {
     most: i64,
 }
 
-impl Terms {
+impl RecordRules {
     fn of(config: &TopicConfig, batch: &Batch, now_ms: i64) -> Self {
         let bound = config.timestamp_bound;
         Self {
@@ -44,30 +44,30 @@ impl Terms {
 
     /// Validates a timestamp as Kafka's `LogValidator` does. If the record's own timestamp is
     /// absent or unused, the batch must not claim `LogAppendTime`.
-    fn time_fault(&self, timestamp: i64) -> Option<Fault> {
+    fn time_fault(&self, timestamp: i64) -> Option<RecordViolation> {
         if self.stamps || timestamp == -1 {
-            return self.claims.then_some(Fault::Claimed);
+            return self.claims.then_some(RecordViolation::Claimed);
         }
         let fits = (self.least..=self.most).contains(&timestamp);
-        (!fits).then_some(Fault::Time(timestamp))
+        (!fits).then_some(RecordViolation::Time(timestamp))
     }
 
-    fn fault(&self, has_key: bool, timestamp: i64) -> Option<Fault> {
+    fn fault(&self, has_key: bool, timestamp: i64) -> Option<RecordViolation> {
         match has_key || self.keyless {
-            false => Some(Fault::Keyless),
+            false => Some(RecordViolation::Keyless),
             true => self.time_fault(timestamp),
         }
     }
 
     /// Builds the error. As in Kafka, the first invalid record determines its kind.
-    fn refusal(&self, first: Fault, records: Vec<i32>) -> LogError {
+    fn refusal(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
         match first {
-            Fault::Keyless => {
+            RecordViolation::Keyless => {
                 let reason = "a compacted topic requires a key on every record".to_owned();
                 LogError::InvalidRecord { reason, records }
             }
-            Fault::Claimed => LogError::ClaimedTimestamp { records },
-            Fault::Time(timestamp) => LogError::InvalidTimestamp {
+            RecordViolation::Claimed => LogError::ClaimedTimestamp { records },
+            RecordViolation::Time(timestamp) => LogError::InvalidTimestamp {
                 timestamp,
                 least: self.least,
                 most: self.most,
@@ -86,7 +86,7 @@ pub(super) fn check_records(
     config: &TopicConfig,
     now_ms: i64,
 ) -> Result<(), LogError> {
-    let terms = Terms::of(config, batch, now_ms);
+    let terms = RecordRules::of(config, batch, now_ms);
     let times = [valid.min_timestamp, valid.max_timestamp];
     if terms.keyless && times.iter().all(|time| terms.time_fault(*time).is_none()) {
         return Ok(());

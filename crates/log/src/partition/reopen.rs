@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use super::checkpoint::Place;
-use super::recovery::Ended;
+use super::checkpoint::PartitionDir;
+use super::recovery::ShutdownKind;
 use crate::LogError;
 use crate::disk::fs::OpenMode;
 use crate::partition::{Partition, Writer};
@@ -74,7 +74,7 @@ impl Partition {
         match self.fault() {
             Some(LogError::Poisoned { .. }) if due => self.reopen(now_ms),
             Some(LogError::Io { .. } | LogError::NoSpace { .. }) if due => {
-                self.open(Ended::Uncleanly, now_ms);
+                self.open(ShutdownKind::Uncleanly, now_ms);
             }
             _ => {}
         }
@@ -99,7 +99,7 @@ impl Partition {
     fn cut(&self, writer: &mut Writer, to: LogPosition, now_ms: i64) -> Result<(), LogError> {
         // Block readers while the data is removed.
         let mut segments = self.segments.write();
-        let mut found = self.recover(Ended::Cut(to), now_ms)?;
+        let mut found = self.recover(ShutdownKind::Cut(to), now_ms)?;
         if let Some(last) = found.segments.last().filter(|_| to.is_inside()) {
             last.finish(self.place.fs.as_ref())?;
         }
@@ -110,7 +110,7 @@ impl Partition {
 }
 
 /// Writes and syncs a temporary file to test whether the disk works again.
-fn probe(place: &Place) -> Result<(), LogError> {
+fn probe(place: &PartitionDir) -> Result<(), LogError> {
     let path = place.dir.join(PROBE);
     let file = place.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;
     file.write_at(&[0; PROBE_BYTES], 0).map_err(LogError::io("write", &path))?;

@@ -1,7 +1,7 @@
 //! Truncation of a partition's files, and the marker that preserves a pending truncation across a
 //! process crash.
 
-use super::checkpoint::Place;
+use super::checkpoint::PartitionDir;
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
@@ -10,7 +10,7 @@ use crate::segment::end::LogPosition;
 
 /// Name prefix of a truncation marker. The marker is an empty file with all data in its name, so it
 /// cannot be torn.
-const NOTE: &str = "cut-at";
+const TRUNCATION_MARKER: &str = "cut-at";
 
 pub(crate) const KINDS: [FileKind; 6] = [
     FileKind::Log,
@@ -21,7 +21,7 @@ pub(crate) const KINDS: [FileKind; 6] = [
     FileKind::Cut,
 ];
 
-impl Place {
+impl PartitionDir {
     /// Removes the files of the segment that begins at `base`.
     pub(crate) fn remove_segment(&self, base: i64) -> Result<(), LogError> {
         for kind in KINDS {
@@ -75,16 +75,16 @@ impl Place {
     fn notes(&self) -> Result<Vec<String>, LogError> {
         let entries = self.fs.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
         let names = entries.into_iter().map(|entry| entry.name);
-        Ok(names.filter(|name| name.starts_with(NOTE)).collect())
+        Ok(names.filter(|name| name.starts_with(TRUNCATION_MARKER)).collect())
     }
 }
 
 fn name(at: LogPosition, epoch: i32) -> String {
-    format!("{NOTE}.{epoch}.{}.{}.{}", at.offset, at.segment, at.position)
+    format!("{TRUNCATION_MARKER}.{epoch}.{}.{}.{}", at.offset, at.segment, at.position)
 }
 
 fn parse(name: &str) -> Option<(i32, LogPosition)> {
-    let mut words = name.strip_prefix(NOTE)?.strip_prefix('.')?.split('.');
+    let mut words = name.strip_prefix(TRUNCATION_MARKER)?.strip_prefix('.')?.split('.');
     let epoch = words.next()?.parse().ok()?;
     let offset = words.next()?.parse().ok()?;
     let segment = words.next()?.parse().ok()?;

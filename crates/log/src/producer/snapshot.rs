@@ -8,7 +8,7 @@
 
 use bytes::{Buf, BufMut};
 
-use super::state::Kept;
+use super::state::ProducerSnapshotEntry;
 use super::state_manager::ProducerStateManager;
 
 const VERSION: i16 = 1;
@@ -56,8 +56,8 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<ProducerStateManager> {
     Some(producers)
 }
 
-fn decode_entry(bytes: &mut &[u8]) -> Kept {
-    Kept {
+fn decode_entry(bytes: &mut &[u8]) -> ProducerSnapshotEntry {
+    ProducerSnapshotEntry {
         producer_id: bytes.get_i64(),
         epoch: bytes.get_i16(),
         last_sequence: bytes.get_i32(),
@@ -76,7 +76,7 @@ mod tests {
     fn producers() -> ProducerStateManager {
         let mut producers = ProducerStateManager::default();
         for (producer_id, open) in [(9, Some(4)), (3, None)] {
-            producers.restore(&Kept {
+            producers.restore(&ProducerSnapshotEntry {
                 producer_id,
                 epoch: 2,
                 last_sequence: 6,
@@ -87,9 +87,13 @@ mod tests {
                 open,
             });
         }
-        let nothing =
-            Kept { producer_id: 1, last_sequence: -1, last_offset: -1, ..producers.kept()[0] };
-        producers.restore(&Kept { offset_delta: 0, ..nothing });
+        let nothing = ProducerSnapshotEntry {
+            producer_id: 1,
+            last_sequence: -1,
+            last_offset: -1,
+            ..producers.kept()[0]
+        };
+        producers.restore(&ProducerSnapshotEntry { offset_delta: 0, ..nothing });
         producers
     }
 

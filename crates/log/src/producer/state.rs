@@ -59,7 +59,7 @@ impl Sequenced {
 
 /// The result of duplicate detection for a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum DuplicateCheck {
     New,
     /// The batch is already in the log at these offsets. If they are unknown, `base_offset` is -1
     /// and `last_offset` is an upper bound.
@@ -72,7 +72,7 @@ pub(crate) enum Verdict {
 
 /// A producer's entry in a snapshot, which describes only its newest batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct ProducerSnapshotEntry {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     /// Last sequence number of the newest batch, or -1 if there is none.
@@ -123,7 +123,7 @@ impl Producer {
         }
     }
 
-    pub(crate) fn restored(kept: &Kept) -> Self {
+    pub(crate) fn restored(kept: &ProducerSnapshotEntry) -> Self {
         let mut producer = Self::new(kept.epoch, kept.seen_ms);
         producer.last_timestamp = kept.seen_ms;
         producer.coordinator_epoch = kept.coordinator_epoch;
@@ -144,10 +144,10 @@ impl Producer {
         producer
     }
 
-    pub(crate) fn kept(&self, producer_id: i64) -> Kept {
+    pub(crate) fn kept(&self, producer_id: i64) -> ProducerSnapshotEntry {
         let newest = self.batches.back();
         let delta = newest.map_or(0, |batch| batch.last_offset - batch.base_offset);
-        Kept {
+        ProducerSnapshotEntry {
             producer_id,
             epoch: self.epoch,
             last_sequence: self.last_sequence(),
@@ -165,7 +165,11 @@ impl Producer {
     }
 
     /// Validates a batch's epoch, sequence number and transaction state, and detects duplicates.
-    pub(crate) fn check(&self, batch: &Sequenced, origin: Origin) -> Result<Verdict, LogError> {
+    pub(crate) fn check(
+        &self,
+        batch: &Sequenced,
+        origin: Origin,
+    ) -> Result<DuplicateCheck, LogError> {
         self.check_epoch(batch.producer_id, batch.epoch)?;
         if origin != Origin::Coordinator
             && let Some(duplicate) = self.check_sequence(batch)?
@@ -183,7 +187,7 @@ impl Producer {
             let reason = "the transaction ended after the batch was verified";
             return Err(invalid_state(batch.producer_id, reason));
         }
-        Ok(Verdict::New)
+        Ok(DuplicateCheck::New)
     }
 
     pub(crate) fn check_epoch(&self, producer_id: i64, found: i16) -> Result<(), LogError> {
@@ -196,7 +200,7 @@ impl Producer {
 
     /// Returns `None` if the batch has the expected sequence number, or the result for a duplicate.
     /// A gap is an error.
-    fn check_sequence(&self, batch: &Sequenced) -> Result<Option<Verdict>, LogError> {
+    fn check_sequence(&self, batch: &Sequenced) -> Result<Option<DuplicateCheck>, LogError> {
         let expected = match self.batches.back() {
             Some(newest) if batch.epoch == self.epoch => after(newest.last),
             // A new epoch starts at sequence 0, even if a marker introduced the epoch.
@@ -259,11 +263,11 @@ impl Producer {
         }
     }
 
-    fn duplicate_of(&self, batch: &Sequenced) -> Option<Verdict> {
+    fn duplicate_of(&self, batch: &Sequenced) -> Option<DuplicateCheck> {
         let same = |known: &&Sequenced| {
             (known.epoch, known.first, known.last) == (batch.epoch, batch.first, batch.last)
         };
-        let known = self.batches.iter().find(same).map(|known| Verdict::Duplicate {
+        let known = self.batches.iter().find(same).map(|known| DuplicateCheck::Duplicate {
             base_offset: known.base_offset,
             last_offset: known.last_offset,
             timestamp: known.timestamp,
@@ -272,10 +276,10 @@ impl Producer {
     }
 
     /// Detects a duplicate of a batch that precedes the snapshot. Its offsets are unknown.
-    fn duplicate_before(&self, batch: &Sequenced) -> Option<Verdict> {
+    fn duplicate_before(&self, batch: &Sequenced) -> Option<DuplicateCheck> {
         let oldest = self.batches.front().filter(|_| self.restored)?;
         let before = batch.epoch == oldest.epoch && batch.last < oldest.first;
-        (before && batch.first <= batch.last).then_some(Verdict::Duplicate {
+        (before && batch.first <= batch.last).then_some(DuplicateCheck::Duplicate {
             base_offset: -1,
             last_offset: oldest.last_offset,
             timestamp: -1,

@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::end_marker::{EndMarker, MarkerKind};
-use super::state::{Kept, Producer, Sequenced, Verdict};
+use super::state::{DuplicateCheck, Producer, ProducerSnapshotEntry, Sequenced};
 use super::verification::PendingVerifications;
 use crate::segment::transaction_index::{Aborted, Entry};
 use crate::{LogError, Origin};
 
 /// Maximum number of producers tracked per partition. A limit is needed because a client can use
 /// arbitrarily many ids.
-pub(super) const MOST: usize = 100_000;
+pub(super) const MAX_TRACKED_PRODUCERS: usize = 100_000;
 
 /// Number of producers evicted when the limit is reached.
-const FORGOTTEN_AT_ONCE: usize = MOST / 10;
+const EVICTION_BATCH: usize = MAX_TRACKED_PRODUCERS / 10;
 
 /// A producer's state in one partition, as reported by DescribeProducers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +35,7 @@ pub struct ProducerState {
 
 /// A transaction that a marker ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Ended {
+pub(crate) struct EndedTransaction {
     pub(crate) kind: MarkerKind,
     /// The entry for the transaction index, which is written only for an abort.
     pub(crate) entry: Entry,
@@ -53,10 +53,15 @@ pub(crate) struct ProducerStateManager {
 impl ProducerStateManager {
     /// Validates a batch and detects duplicates. An unknown producer may have expired, so it may
     /// start at any sequence number, but not above a batch that is pending verification.
-    pub(crate) fn check(&self, batch: &Sequenced, origin: Origin) -> Result<Verdict, LogError> {
+    pub(crate) fn check(
+        &self,
+        batch: &Sequenced,
+        origin: Origin,
+    ) -> Result<DuplicateCheck, LogError> {
         let known = self.by_id.get(&batch.producer_id);
-        let verdict = known.map_or(Ok(Verdict::New), |producer| producer.check(batch, origin))?;
-        if verdict == Verdict::New && origin != Origin::Coordinator {
+        let verdict =
+            known.map_or(Ok(DuplicateCheck::New), |producer| producer.check(batch, origin))?;
+        if verdict == DuplicateCheck::New && origin != Origin::Coordinator {
             self.verifications.check(batch)?;
         }
         Ok(verdict)
@@ -104,7 +109,7 @@ impl ProducerStateManager {
     }
 
     /// Returns the transaction that a marker at `offset` would end, if any.
-    pub(crate) fn ended_by(&self, marker: &EndMarker, offset: i64) -> Option<Ended> {
+    pub(crate) fn ended_by(&self, marker: &EndMarker, offset: i64) -> Option<EndedTransaction> {
         let producer_id = marker.producer_id;
         let first_offset = self.by_id.get(&producer_id)?.open?;
         // The oldest remaining open transaction determines the new last stable offset.
@@ -113,7 +118,7 @@ impl ProducerStateManager {
             aborted: Aborted { producer_id, first_offset, last_offset: offset },
             last_stable_offset: others.map_or(offset + 1, |(first, _)| *first),
         };
-        Some(Ended { kind: marker.kind, entry })
+        Some(EndedTransaction { kind: marker.kind, entry })
     }
 
     /// Records an appended marker.
@@ -129,7 +134,7 @@ impl ProducerStateManager {
 
     /// Returns a producer's state, creating it if necessary.
     fn entry(&mut self, producer_id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
-        if self.by_id.len() >= MOST && !self.by_id.contains_key(&producer_id) {
+        if self.by_id.len() >= MAX_TRACKED_PRODUCERS && !self.by_id.contains_key(&producer_id) {
             self.forget_some();
         }
         self.by_id.entry(producer_id).or_insert_with(|| Producer::new(epoch, now_ms))
@@ -139,12 +144,12 @@ impl ProducerStateManager {
     fn forget_some(&mut self) {
         let at_rest = self.by_id.values().filter(|producer| producer.open.is_none());
         let mut seen: Vec<i64> = at_rest.map(|producer| producer.seen_ms).collect();
-        let mut going = FORGOTTEN_AT_ONCE.min(seen.len());
+        let mut going = EVICTION_BATCH.min(seen.len());
         let Some(last) = going.checked_sub(1) else { return };
         let (_, silent_since, _) = seen.select_nth_unstable(last);
         let silent_since = *silent_since;
         tracing::warn!(
-            most = MOST,
+            most = MAX_TRACKED_PRODUCERS,
             forgotten = going,
             "a partition reached its limit of tracked producers; evicting the producers that were idle longest"
         );
@@ -156,7 +161,7 @@ impl ProducerStateManager {
     }
 
     /// Restores a producer from its snapshot entry.
-    pub(crate) fn restore(&mut self, kept: &Kept) {
+    pub(crate) fn restore(&mut self, kept: &ProducerSnapshotEntry) {
         if let Some(first) = kept.open {
             self.open.insert(first, kept.producer_id);
         }
@@ -188,7 +193,7 @@ impl ProducerStateManager {
     }
 
     /// Returns the snapshot entries, sorted by producer id.
-    pub(crate) fn kept(&self) -> Vec<Kept> {
+    pub(crate) fn kept(&self) -> Vec<ProducerSnapshotEntry> {
         let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| producer.kept(*id)).collect();
         all.sort_unstable_by_key(|kept| kept.producer_id);
         all
@@ -247,7 +252,10 @@ mod tests {
         producers
     }
 
-    fn check(producers: &ProducerStateManager, batch: &Sequenced) -> Result<Verdict, LogError> {
+    fn check(
+        producers: &ProducerStateManager,
+        batch: &Sequenced,
+    ) -> Result<DuplicateCheck, LogError> {
         producers.check(batch, Origin::Client)
     }
 
@@ -258,7 +266,7 @@ mod tests {
         for known in &sent[2..] {
             assert_eq!(
                 check(&producers, known).unwrap(),
-                Verdict::Duplicate {
+                DuplicateCheck::Duplicate {
                     base_offset: known.base_offset,
                     last_offset: known.last_offset,
                     timestamp: 0
@@ -275,10 +283,11 @@ mod tests {
     fn duplicate_from_before_a_snapshot_is_detected_without_offsets() {
         let mut producers = ProducerStateManager::default();
         producers.restore(&after_batches(&[batch(0, 10, 5, 100)]).kept()[0]);
-        let unknown = Verdict::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
+        let unknown =
+            DuplicateCheck::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
         assert_eq!(check(&producers, &batch(0, 5, 5, 0)).unwrap(), unknown);
         assert!(check(&producers, &batch(0, 8, 5, 0)).is_err(), "it overlaps");
-        assert_eq!(check(&producers, &batch(0, 15, 1, 0)).unwrap(), Verdict::New);
+        assert_eq!(check(&producers, &batch(0, 15, 1, 0)).unwrap(), DuplicateCheck::New);
     }
 
     #[test]
@@ -286,8 +295,12 @@ mod tests {
         let producers = after_batches(&[batch(0, 0, 3, 0)]);
         assert!(check(&producers, &batch(0, 4, 1, 0)).is_err());
         assert!(check(&producers, &batch(0, 0, 2, 0)).is_err());
-        assert_eq!(check(&producers, &batch(0, 3, 1, 0)).unwrap(), Verdict::New);
-        assert_eq!(check(&producers, &part(8, 77, 3)).unwrap(), Verdict::New, "nobody knows it");
+        assert_eq!(check(&producers, &batch(0, 3, 1, 0)).unwrap(), DuplicateCheck::New);
+        assert_eq!(
+            check(&producers, &part(8, 77, 3)).unwrap(),
+            DuplicateCheck::New,
+            "nobody knows it"
+        );
     }
 
     #[test]
@@ -297,7 +310,7 @@ mod tests {
             check(&producers, &batch(2, 3, 1, 0)),
             Err(LogError::OutOfOrderSequence { expected: 0, .. })
         ));
-        assert_eq!(check(&producers, &batch(2, 0, 3, 3)).unwrap(), Verdict::New);
+        assert_eq!(check(&producers, &batch(2, 0, 3, 3)).unwrap(), DuplicateCheck::New);
         producers.record(batch(2, 0, 3, 3), 0);
         assert!(matches!(
             check(&producers, &batch(1, 3, 1, 0)),
@@ -308,7 +321,7 @@ mod tests {
     #[test]
     fn sequence_numbers_wrap_around() {
         let producers = after_batches(&[batch(0, i32::MAX - 1, 2, 0)]);
-        assert_eq!(check(&producers, &batch(0, 0, 1, 2)).unwrap(), Verdict::New);
+        assert_eq!(check(&producers, &batch(0, 0, 1, 2)).unwrap(), DuplicateCheck::New);
         assert_eq!(batch(0, i32::MAX, 3, 0).last, 1);
     }
 
@@ -335,7 +348,7 @@ mod tests {
         );
         producers.end(&marker(7, 0, 0), 13, 0, 0);
         assert_eq!(producers.ended_by(&marker(7, 0, 0), 14), None, "it has ended");
-        assert_eq!(check(&producers, &plain).unwrap(), Verdict::New, "the sequence goes on");
+        assert_eq!(check(&producers, &plain).unwrap(), DuplicateCheck::New, "the sequence goes on");
         assert_eq!(producers.ended_by(&marker(8, 0, 0), 14).unwrap().entry.last_stable_offset, 15);
     }
 
@@ -362,19 +375,19 @@ mod tests {
             check(&producers, &batch(2, 3, 1, 4)),
             Err(LogError::OutOfOrderSequence { expected: 0, .. })
         ));
-        assert_eq!(check(&producers, &batch(2, 0, 1, 4)).unwrap(), Verdict::New);
+        assert_eq!(check(&producers, &batch(2, 0, 1, 4)).unwrap(), DuplicateCheck::New);
     }
 
     #[test]
     fn coordinator_batches_skip_the_sequence_check_but_not_the_epoch() {
         let unnumbered = Sequenced { first: -1, last: -1, epoch: 3, ..part(7, 0, 5) };
         let mut producers = after_batches(&[unnumbered]);
-        assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), Verdict::New);
+        assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), DuplicateCheck::New);
         let old = Sequenced { epoch: 2, ..unnumbered };
         assert!(producers.check(&old, Origin::Coordinator).is_err());
         producers.restore(&producers.kept()[0].clone());
         assert_eq!(producers.states()[0].last_sequence, -1);
-        assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), Verdict::New);
+        assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), DuplicateCheck::New);
     }
 
     #[test]
@@ -384,7 +397,7 @@ mod tests {
         let late = part(7, 1, 0);
         let verified = |at| producers.check(&late, Origin::Verified { at });
         assert!(matches!(verified(6), Err(LogError::InvalidTxnState { .. })));
-        assert_eq!(verified(7).unwrap(), Verdict::New);
+        assert_eq!(verified(7).unwrap(), DuplicateCheck::New);
     }
 
     #[test]
@@ -405,17 +418,17 @@ mod tests {
         let mut producers = ProducerStateManager::default();
         let plain = |producer_id| Sequenced { producer_id, ..batch(0, 0, 1, producer_id) };
         producers.record(part(0, 0, 0), 0);
-        let most = i64::try_from(MOST).unwrap();
+        let most = i64::try_from(MAX_TRACKED_PRODUCERS).unwrap();
         for id in 1..most {
             producers.record(plain(id), id);
         }
-        assert_eq!(producers.kept().len(), MOST);
+        assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS);
         producers.record(plain(5), most);
-        assert_eq!(producers.kept().len(), MOST, "it is known");
+        assert_eq!(producers.kept().len(), MAX_TRACKED_PRODUCERS, "it is known");
         producers.record(plain(most), most);
         let kept: Vec<i64> = producers.kept().iter().map(|kept| kept.producer_id).collect();
-        assert_eq!(kept.len(), MOST - FORGOTTEN_AT_ONCE + 1);
-        let forgotten = i64::try_from(FORGOTTEN_AT_ONCE).unwrap();
+        assert_eq!(kept.len(), MAX_TRACKED_PRODUCERS - EVICTION_BATCH + 1);
+        let forgotten = i64::try_from(EVICTION_BATCH).unwrap();
         // Producer 0 has an open transaction, and producer 5 wrote again recently.
         assert_eq!(kept[..3], [0, 5, forgotten + 2]);
     }

@@ -20,7 +20,7 @@ pub struct OpenTransaction {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct UnstableTransaction {
     transaction: OpenTransaction,
     first: LogPosition,
     /// Offset of the transaction's marker. `None` while it is open.
@@ -29,12 +29,15 @@ struct Held {
 
 /// The unstable transactions, by first offset.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct UnstableTransactions(BTreeMap<i64, Held>);
+pub(crate) struct UnstableTransactions(BTreeMap<i64, UnstableTransaction>);
 
 impl UnstableTransactions {
     /// Adds a transaction whose first batch is at `first`.
     pub(crate) fn begin(&mut self, transaction: OpenTransaction, first: LogPosition) {
-        self.0.insert(transaction.first_offset, Held { transaction, first, ended_at: None });
+        self.0.insert(
+            transaction.first_offset,
+            UnstableTransaction { transaction, first, ended_at: None },
+        );
     }
 
     pub(crate) fn end(&mut self, first_offset: i64, marker: i64) {

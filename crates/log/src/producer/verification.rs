@@ -10,7 +10,7 @@ use crate::LogError;
 
 /// Maximum number of tracked producers, because a rejected batch may carry any id. A producer
 /// without an entry may start at any sequence number.
-const MOST: usize = 1_000;
+const MAX_PENDING_PRODUCERS: usize = 1_000;
 
 /// One producer's lowest pending sequence number.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct PendingVerifications(HashMap<i64, Lowest>);
 impl PendingVerifications {
     /// Records a pending batch. A newer epoch resets the entry, and an older epoch is ignored.
     pub(crate) fn note(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
-        if self.0.len() >= MOST && !self.0.contains_key(&producer_id) {
+        if self.0.len() >= MAX_PENDING_PRODUCERS && !self.0.contains_key(&producer_id) {
             self.0.clear();
         }
         let entry = Lowest { epoch, sequence, since_ms: now_ms };
@@ -107,13 +107,13 @@ mod tests {
     #[test]
     fn pending_verifications_are_bounded_and_expire() {
         let mut verifications = PendingVerifications::default();
-        let most = i64::try_from(MOST).unwrap();
+        let most = i64::try_from(MAX_PENDING_PRODUCERS).unwrap();
         (0..most).for_each(|id| verifications.note(id, 0, 0, id));
         verifications.note(0, 0, 0, 0);
-        assert_eq!(verifications.0.len(), MOST, "it is known");
+        assert_eq!(verifications.0.len(), MAX_PENDING_PRODUCERS, "it is known");
         verifications.expire(most, 2);
         assert_eq!(verifications.0.len(), 1);
         (0..=most).for_each(|id| verifications.note(id, 0, 0, 0));
-        assert!(verifications.0.len() <= MOST);
+        assert!(verifications.0.len() <= MAX_PENDING_PRODUCERS);
     }
 }

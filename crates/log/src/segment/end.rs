@@ -3,7 +3,7 @@
 
 use highwater_protocol::records::BatchHeader;
 
-use super::time_index::Greatest;
+use super::time_index::MaxTimestampEntry;
 
 /// An offset and its physical location.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct SegmentEnd {
     pub(crate) next_offset: i64,
     /// The maximum timestamp and its offset. They form one value so that readers never see a
     /// mismatched pair (KAFKA-12981).
-    pub(crate) greatest: Greatest,
+    pub(crate) greatest: MaxTimestampEntry,
     /// Position of the last batch that has an index entry.
     pub(crate) indexed_to: u64,
 }
@@ -40,7 +40,7 @@ pub(crate) struct SegmentEnd {
 pub(crate) struct IndexPoint {
     pub(crate) last_offset: i64,
     pub(crate) position: u64,
-    pub(crate) greatest: Greatest,
+    pub(crate) greatest: MaxTimestampEntry,
 }
 
 impl SegmentEnd {
@@ -49,7 +49,11 @@ impl SegmentEnd {
         Self {
             size: 0,
             next_offset: base_offset,
-            greatest: Greatest { timestamp: -1, last_offset: base_offset, position: Some(0) },
+            greatest: MaxTimestampEntry {
+                timestamp: -1,
+                last_offset: base_offset,
+                position: Some(0),
+            },
             indexed_to: 0,
         }
     }
@@ -59,8 +63,11 @@ impl SegmentEnd {
         let (position, last_offset) = (self.size, header.last_offset());
         // On a tie, keep the first batch that reached the timestamp.
         if header.max_timestamp > self.greatest.timestamp {
-            self.greatest =
-                Greatest { timestamp: header.max_timestamp, last_offset, position: Some(position) };
+            self.greatest = MaxTimestampEntry {
+                timestamp: header.max_timestamp,
+                last_offset,
+                position: Some(position),
+            };
         }
         self.size += header.size() as u64;
         self.next_offset = header.next_offset();

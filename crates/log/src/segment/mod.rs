@@ -23,7 +23,7 @@ use crate::disk::fs::{File, FileSystem, OpenMode};
 use end::SegmentEnd;
 use offset_index::OffsetIndex;
 use scan::{Depth, Scan};
-use time_index::{Greatest, TimeIndex};
+use time_index::{MaxTimestampEntry, TimeIndex};
 use transaction_index::{Entry, TransactionIndex};
 
 /// Minimum preallocation step, in bytes. The step grows with the segment, up to `MOST_AHEAD`.
@@ -316,7 +316,7 @@ impl Segment {
     /// Returns the first batch with the maximum timestamp, and its position. Returns `None` for an
     /// empty segment.
     pub(crate) fn greatest(&self) -> Result<Option<(BatchHeader, u64)>, LogError> {
-        let Greatest { timestamp, last_offset, position } = self.segment_end().greatest;
+        let MaxTimestampEntry { timestamp, last_offset, position } = self.segment_end().greatest;
         let from = match position {
             Some(position) => position,
             None => self.offset_index.position_before(last_offset)?,

@@ -15,7 +15,7 @@ const WINDOW: u64 = 256 * 1024;
 const CRC_FROM: u64 = 21;
 
 /// Read budget of a search for a valid batch, as a multiple of the searched range.
-const PATIENCE: u64 = 8;
+const SEARCH_BUDGET_FACTOR: u64 = 8;
 
 /// The result of one scan step.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl<'a> Scan<'a> {
     /// `from`. Also returns true if the read budget runs out, because crafted bytes can resemble
     /// many large batches.
     pub(crate) fn holds_batch(&mut self, from: u64, offset: i64) -> Result<bool, LogError> {
-        let mut patience = (self.end.saturating_sub(from)).max(WINDOW) * PATIENCE;
+        let mut patience = (self.end.saturating_sub(from)).max(WINDOW) * SEARCH_BUDGET_FACTOR;
         for position in from..(self.end + 1).saturating_sub(HEADER_SIZE as u64) {
             let front = self.bytes(position, HEADER_SIZE as u64)?;
             let Ok(header) = BatchHeader::parse(front) else { continue };

@@ -11,7 +11,7 @@ pub(crate) const ENTRY: usize = 12;
 
 /// The maximum timestamp of a segment so far, and its location.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Greatest {
+pub(crate) struct MaxTimestampEntry {
     /// The timestamp in milliseconds, or -1 if no record has one.
     pub(crate) timestamp: i64,
     /// Last offset of the first batch with this timestamp, which Kafka calls the shallow offset.
@@ -47,15 +47,15 @@ impl TimeIndex {
     }
 
     /// Returns the last entry.
-    pub(crate) fn last(&self) -> Result<Option<Greatest>, LogError> {
+    pub(crate) fn last(&self) -> Result<Option<MaxTimestampEntry>, LogError> {
         Ok(self.file.last()?.map(|entry| {
             let (timestamp, last_offset) = self.decode(&entry);
-            Greatest { timestamp, last_offset, position: None }
+            MaxTimestampEntry { timestamp, last_offset, position: None }
         }))
     }
 
     /// Appends an entry if its timestamp is greater than the last one.
-    pub(crate) fn push(&self, greatest: Greatest) -> Result<(), LogError> {
+    pub(crate) fn push(&self, greatest: MaxTimestampEntry) -> Result<(), LogError> {
         if self.last()?.map_or(-1, |last| last.timestamp) >= greatest.timestamp {
             return Ok(());
         }
@@ -74,7 +74,7 @@ impl TimeIndex {
 }
 
 /// Encodes one entry.
-pub(crate) fn encode(base_offset: i64, greatest: Greatest) -> [u8; ENTRY] {
+pub(crate) fn encode(base_offset: i64, greatest: MaxTimestampEntry) -> [u8; ENTRY] {
     let relative =
         u32::try_from(greatest.last_offset - base_offset).unwrap_or(u32::MAX).to_be_bytes();
     let mut entry = [0; ENTRY];

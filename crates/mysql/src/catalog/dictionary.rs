@@ -12,7 +12,7 @@ use crate::schema::{Column, Definition, Kind, ROW_HASH};
 
 /// The result of a dictionary lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum DictionaryLookup {
     Table(Definition),
     Sequence,
     /// The name does not exist, or is a view.
@@ -35,14 +35,17 @@ pub(crate) async fn tables(
 }
 
 /// Reads the current definition of a table.
-pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Result<Found> {
+pub(crate) async fn definition(
+    session: &mut Connection,
+    name: &TableName,
+) -> Result<DictionaryLookup> {
     // This also waits for a DDL statement that is logged and not yet visible in the dictionary.
     match session.query(&format!("SELECT * FROM {} LIMIT 0", name.sql())).await {
         // Error 1356 is that of a view whose table is gone.
         Err(error) if error.is_missing() || matches!(error, ClientError::Server(1356, _)) => {
-            return Ok(Found::Missing);
+            return Ok(DictionaryLookup::Missing);
         }
-        Err(error) if error.is_denied() => return Ok(Found::Denied),
+        Err(error) if error.is_denied() => return Ok(DictionaryLookup::Denied),
         probe => probe?,
     };
     let is_mariadb = session.flavor == Flavor::MariaDb;
@@ -69,12 +72,12 @@ pub(crate) async fn definition(session: &mut Connection, name: &TableName) -> Re
         ))
         .await?;
     Ok(match table.text(0) {
-        _ if columns.is_empty() => Found::Missing,
+        _ if columns.is_empty() => DictionaryLookup::Missing,
         "BASE TABLE" | "SYSTEM VERSIONED" => {
-            Found::Table(described(&table, &columns, &parts, is_mariadb))
+            DictionaryLookup::Table(described(&table, &columns, &parts, is_mariadb))
         }
-        "SEQUENCE" => Found::Sequence,
-        _ => Found::Missing,
+        "SEQUENCE" => DictionaryLookup::Sequence,
+        _ => DictionaryLookup::Missing,
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use highwater_database::mysql::Connection;
 
-use super::dictionary::{Found, definition, load_charsets};
+use super::dictionary::{DictionaryLookup, definition, load_charsets};
 use super::{Source, log_end};
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
@@ -70,7 +70,7 @@ impl Lookahead {
         (source, session): (&Source, &mut Connection),
         name: &TableName,
         start: &Start,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<DictionaryLookup>> {
         let from = match start {
             Start::File(location, _) => location.clone(),
             Start::After(_) => Location::default(),
@@ -88,8 +88,8 @@ impl Lookahead {
                 *session = source.reader().await?;
             }
             if std::mem::replace(&mut successor, self.successor(name, &from)) == successor {
-                let Found::Table(now) = found else { return Ok(Some(found)) };
-                return Ok(now.without(&added).map(Found::Table));
+                let DictionaryLookup::Table(now) = found else { return Ok(Some(found)) };
+                return Ok(now.without(&added).map(DictionaryLookup::Table));
             }
         }
         Ok(None)

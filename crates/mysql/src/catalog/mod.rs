@@ -6,7 +6,7 @@ mod dump;
 mod lookahead;
 mod server;
 
-pub(crate) use dictionary::{Found, definition, load_charsets, tables};
+pub(crate) use dictionary::{DictionaryLookup, definition, load_charsets, tables};
 pub(crate) use dump::{Dump, Source};
 pub(crate) use lookahead::Lookahead;
 pub(crate) use server::{

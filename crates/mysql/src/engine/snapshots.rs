@@ -177,7 +177,7 @@ impl Engine {
             || is_missing
                 && matches!(
                     catalog::definition(self.session().await?, name).await?,
-                    catalog::Found::Missing | catalog::Found::Sequence
+                    catalog::DictionaryLookup::Missing | catalog::DictionaryLookup::Sequence
                 );
         if !is_gone
             && (!is_same || error.retry == Retry::Backoff || self.reading(name).failures < 2)

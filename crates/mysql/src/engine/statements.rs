@@ -14,7 +14,7 @@ use super::{Engine, session};
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
 use crate::binlog::table_map::{MapHead, TableMap};
-use crate::catalog::{self, Found, load_charsets};
+use crate::catalog::{self, DictionaryLookup, load_charsets};
 use crate::delivery::state::{Job, Known, Outcome, Reach};
 use crate::error::{Result, code, patch, unreadable};
 use crate::name::TableName;
@@ -439,11 +439,11 @@ impl Engine {
     ) -> Result<Option<Known>> {
         let session = session(&mut self.session, &self.source).await?;
         Ok(match self.lookahead.definition_at((&self.source, session), name, start).await? {
-            Some(Found::Table(definition)) => Some(Known::Exact(definition)),
-            Some(Found::Sequence) => Some(Known::Sequence),
-            Some(Found::Missing | Found::Denied) => None,
+            Some(DictionaryLookup::Table(definition)) => Some(Known::Exact(definition)),
+            Some(DictionaryLookup::Sequence) => Some(Known::Sequence),
+            Some(DictionaryLookup::Missing | DictionaryLookup::Denied) => None,
             None => match catalog::definition(session, name).await? {
-                Found::Table(definition) => Some(Known::Later(definition)),
+                DictionaryLookup::Table(definition) => Some(Known::Later(definition)),
                 _ => None,
             },
         })
@@ -497,12 +497,12 @@ impl Engine {
                 Start::File(open.start.clone(), None),
             );
             match self.lookahead.definition_at((&self.source, session), name, &start).await? {
-                Some(Found::Table(found)) => {
+                Some(DictionaryLookup::Table(found)) => {
                     definition = Definition::of_map(map, Some(&found), &self.lookahead.charsets);
                     self.state.set_table(name, Some(Known::Exact(found)));
                 }
-                Some(Found::Sequence) => return Ok(MappedRows::Ignored),
-                Some(Found::Denied) => {
+                Some(DictionaryLookup::Sequence) => return Ok(MappedRows::Ignored),
+                Some(DictionaryLookup::Denied) => {
                     return Err(
                         preflight::cannot_select(session, std::slice::from_ref(name)).await?
                     );

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use highwater_connector::{
-    MovePlan, MoveTarget, OffsetChange, Position as _, RecordCount, Redelivery, RedeliveryFilter,
-    Repeats, SourceOffset,
+    MovePlan, MoveTarget, OffsetChange, Position as _, RecordCount, Redelivery, RedeliveryCount,
+    RedeliveryFilter, SourceOffset,
 };
 
 use super::offset_edit::{check_offset_change, is_at_or_before};
@@ -69,7 +69,7 @@ pub(crate) async fn plan(
             to.place()
         )),
     };
-    plan.again = Repeats::InLog(redelivery(to));
+    plan.again = RedeliveryCount::InLog(redelivery(to));
     "while the server has the binary logs from the previous position on".clone_into(&mut plan.undo);
     Ok(plan)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_connector::{
-    ConnectorError, ErrorKind, OffsetChange, OffsetVerdict, Position as _, Retry, SourceOffset,
+    ConnectorError, ErrorKind, OffsetChange, OffsetDecision, Position as _, Retry, SourceOffset,
 };
 use highwater_database::mysql::Flavor;
 
@@ -19,14 +19,14 @@ const HOW: &str = "specify file=NAME pos=OFFSET at the end of a transaction, or 
 pub(crate) async fn check_offset_change(
     settings: &Arc<Settings>,
     change: &OffsetChange,
-) -> Result<OffsetVerdict> {
-    let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
+) -> Result<OffsetDecision> {
+    let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
     match checked(settings, change, wanted).await {
-        Ok(offset) => Ok(OffsetVerdict::Accepted(Some(offset.offset()))),
+        Ok(offset) => Ok(OffsetDecision::Accepted(Some(offset.offset()))),
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
         Err(ConnectorError { what, code: code::RESET, .. }) => {
             let detail = what.split_once(": ").map_or(&*what, |it| it.1);
-            Ok(OffsetVerdict::Refused {
+            Ok(OffsetDecision::Refused {
                 what: format!("the offset does not match the binary log: {detail}"),
                 remedy: HOW.to_owned(),
             })
@@ -34,9 +34,9 @@ pub(crate) async fn check_offset_change(
         Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
             if code != code::CONFIG =>
         {
-            Ok(OffsetVerdict::Refused { what, remedy: HOW.to_owned() })
+            Ok(OffsetDecision::Refused { what, remedy: HOW.to_owned() })
         }
-        Err(ConnectorError { what, remedy, .. }) => Ok(OffsetVerdict::Refused { what, remedy }),
+        Err(ConnectorError { what, remedy, .. }) => Ok(OffsetDecision::Refused { what, remedy }),
     }
 }
 

@@ -7,7 +7,7 @@ use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::mysql::{Connection, Row};
 
 use super::{Report, cannot_select, denied, warning};
-use crate::catalog::{self, Found, Source};
+use crate::catalog::{self, DictionaryLookup, Source};
 use crate::delivery::describe;
 use crate::error::{Result, code};
 use crate::name::{TableName, quoted};
@@ -144,7 +144,7 @@ async fn columns(
     let (mut unreadable, mut columns, mut inexact) = (Vec::new(), Vec::new(), Vec::new());
     for name in captured {
         match catalog::definition(session, name).await? {
-            Found::Table(definition) => {
+            DictionaryLookup::Table(definition) => {
                 report.errors.extend(describe(&source.settings, name, &definition).err());
                 for column in &definition.columns {
                     columns.push(format!("{}.{}", name.plain(), column.name));
@@ -154,8 +154,8 @@ async fn columns(
                     }
                 }
             }
-            Found::Denied => unreadable.push((*name).clone()),
-            Found::Missing | Found::Sequence => {}
+            DictionaryLookup::Denied => unreadable.push((*name).clone()),
+            DictionaryLookup::Missing | DictionaryLookup::Sequence => {}
         }
     }
     if !unreadable.is_empty() {

@@ -5,11 +5,11 @@ use highwater_cdc::snapshot::Signal;
 use highwater_cdc::task::journal::Mark;
 use highwater_cdc::task::request::{Arguments, cancellation, invalid, table_named};
 use highwater_connector::{
-    CONNECTOR_NAME, Order, Outcome, OwnRecord, Retry, SideTopics, SourceOffset,
+    CONNECTOR_NAME, OperatorAction, Outcome, OwnRecord, Retry, SideTopics, SourceOffset,
 };
 use serde_json::{Value, json};
 
-use crate::catalog::{self, Found, Variables};
+use crate::catalog::{self, DictionaryLookup, Variables};
 use crate::delivery::state::{Snapshots, State, StoredRecords};
 use crate::error::{Result, start_over};
 use crate::name::{TableName, check_condition};
@@ -18,7 +18,7 @@ use crate::settings::{Settings, SnapshotMode};
 
 /// Plans the operator actions `snapshot` and `snapshot-cancel`. Returns `None` for any other
 /// action.
-pub(crate) async fn order(settings: &Settings, order: &Order) -> Result<Option<Outcome>> {
+pub(crate) async fn order(settings: &Settings, order: &OperatorAction) -> Result<Option<Outcome>> {
     if !["snapshot", "snapshot-cancel"].contains(&order.name.as_str()) {
         return Ok(None);
     }
@@ -61,7 +61,8 @@ async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<Strin
             table_named(asked, captured.iter(), |it| [it.to_string(), it.plain(), it.table.clone()])
         };
         let name = named(asked).or_else(|_| named(&asked.replace('`', "")))?;
-        let Found::Table(definition) = catalog::definition(&mut session, name).await? else {
+        let DictionaryLookup::Table(definition) = catalog::definition(&mut session, name).await?
+        else {
             let remedy = format!("GRANT SELECT ON {} TO the connector's user", name.sql());
             return Err(invalid(
                 format!("user {} cannot read {name}", settings.login.user),

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use highwater_cdc::decode::DedupState;
 use highwater_connector::{
-    Config, ConnectorError, Finding, Generation, LoggedRecord, Order, OrderedWrite, OwnRecord,
-    RecordKind, SourceConnector as _, SourceItem, SourceOffset, SourceRecord, SourceTask, Start,
-    TaskStore,
+    ActionWrite, Config, ConnectorError, Finding, Generation, LoggedRecord, OperatorAction,
+    OwnRecord, RecordKind, SourceConnector as _, SourceItem, SourceOffset, SourceRecord,
+    SourceTask, Start, TaskStore,
 };
 use highwater_mysql::MySqlConnector;
 use serde_json::Value;
@@ -258,9 +258,10 @@ impl Pipeline {
 
     /// Requests a snapshot, and polls until the task has taken the request.
     pub(crate) async fn request(&mut self, arguments: Value) -> Result<(), ConnectorError> {
-        let order = Order { name: "snapshot".to_owned(), arguments, offset: Some(self.offset()) };
+        let order =
+            OperatorAction { name: "snapshot".to_owned(), arguments, offset: Some(self.offset()) };
         let mut outcome = MySqlConnector::default().order(&self.config(), &order).await?.unwrap();
-        let OrderedWrite::Record { key, value, .. } = outcome.writes.remove(0) else {
+        let ActionWrite::Record { key, value, .. } = outcome.writes.remove(0) else {
             unreachable!()
         };
         {

@@ -1,6 +1,6 @@
 //! Restarts, purges, resets, failovers and moved offsets.
 
-use highwater_connector::{OffsetChange, OffsetVerdict, Retry, SourceConnector as _};
+use highwater_connector::{OffsetChange, OffsetDecision, Retry, SourceConnector as _};
 use highwater_mysql::{MySqlConnector, code};
 use serde_json::Value;
 
@@ -128,8 +128,8 @@ async fn edit(
         OffsetChange { current: Some(pipeline.offset()), wanted: Some(wanted), allow_skip };
     match MySqlConnector::default().check_offset_change(&pipeline.config(), &change).await.unwrap()
     {
-        OffsetVerdict::Refused { what, .. } => return Err(what),
-        OffsetVerdict::Accepted(offset) => pipeline.store.0.lock().unwrap().offset = offset,
+        OffsetDecision::Refused { what, .. } => return Err(what),
+        OffsetDecision::Accepted(offset) => pipeline.store.0.lock().unwrap().offset = offset,
     }
     Ok(())
 }

@@ -4,19 +4,19 @@
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::{Code, OracleError};
 
-use super::Case;
+use super::RuleInput;
 use super::codes::{ADVICE, stop};
 use crate::containers::{Containers, Pdb};
 use crate::grants::container_data;
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
     let Some(containers) = &case.facts.containers else { return Vec::new() };
     let captured = containers.pdbs.iter().filter(|pdb| pdb.is_among(&case.settings.database.pdbs));
     let of_each = captured.flat_map(|pdb| [closed(pdb), unsaved(case, pdb)]);
     of_each.chain([unseen(case, containers)]).flatten().collect()
 }
 
-fn unseen(case: &Case<'_>, containers: &Containers) -> Option<Finding> {
+fn unseen(case: &RuleInput<'_>, containers: &Containers) -> Option<Finding> {
     let database = &case.settings.database;
     let error = containers.check_named(&database.pdbs).err()?;
     let remedy = match containers.has_root {
@@ -33,7 +33,7 @@ fn closed(Pdb { name, is_open, .. }: &Pdb) -> Option<Finding> {
     (!is_open).then(|| stop(OracleError::new(Code::TransientDatabase, what, remedy)))
 }
 
-fn unsaved(case: &Case<'_>, Pdb { name, .. }: &Pdb) -> Option<Finding> {
+fn unsaved(case: &RuleInput<'_>, Pdb { name, .. }: &Pdb) -> Option<Finding> {
     let is_saved = case.facts.saved_states.as_ref()?.contains(name);
     let what = format!("pluggable database {name} has no saved state");
     let reason =

@@ -5,7 +5,7 @@ use highwater_connector::{Finding, Severity};
 use highwater_oracle::mining::topology;
 use highwater_oracle::{Code, Database, OracleError};
 
-use super::Case;
+use super::RuleInput;
 use super::codes::{ADVICE, LOGGING, STOPS, stop};
 
 const OLDEST_RELEASE: u32 = 19;
@@ -13,14 +13,14 @@ const OLDEST_RELEASE: u32 = 19;
 /// Minimum undo retention in seconds, which is enough for one snapshot chunk.
 const LEAST_UNDO_S: u64 = 120;
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
     let logged = case.facts.database.iter().flat_map(|it| [archiving(case, it), logging(case, it)]);
     let advice = [undo(case), statistics(case)];
     refusals(case).into_iter().map(stop).chain(logged.chain(advice).flatten()).collect()
 }
 
 /// Returns the errors that would prevent a start, using the task's own checks.
-fn refusals(case: &Case<'_>) -> Vec<OracleError> {
+fn refusals(case: &RuleInput<'_>) -> Vec<OracleError> {
     let (facts, mining) = (&case.facts, &case.settings.mining);
     let database = facts.database.as_ref();
     let refusals = [
@@ -43,13 +43,13 @@ fn release(database: &Database) -> Option<OracleError> {
         .then(|| OracleError::new(Code::Topology, what, "upgrade the database to 19c or later"))
 }
 
-fn archiving(case: &Case<'_>, database: &Database) -> Option<Finding> {
+fn archiving(case: &RuleInput<'_>, database: &Database) -> Option<Finding> {
     let what = format!("database {} is not in ARCHIVELOG mode", database.name);
     let remedy = case.facts.platform.archiving();
     (!database.is_archiving).then(|| Finding::new(Severity::Error, LOGGING, what, STOPS, remedy))
 }
 
-fn logging(case: &Case<'_>, database: &Database) -> Option<Finding> {
+fn logging(case: &RuleInput<'_>, database: &Database) -> Option<Finding> {
     let what =
         format!("database {} does not have minimal supplemental logging enabled", database.name);
     let remedy = case.facts.platform.supplemental_logging();
@@ -57,7 +57,7 @@ fn logging(case: &Case<'_>, database: &Database) -> Option<Finding> {
         .then(|| Finding::new(Severity::Error, LOGGING, what, STOPS, remedy))
 }
 
-fn undo(case: &Case<'_>) -> Option<Finding> {
+fn undo(case: &RuleInput<'_>) -> Option<Finding> {
     let seconds = case.facts.undo_retention_s.filter(|seconds| *seconds < LEAST_UNDO_S)?;
     let what = format!("UNDO_RETENTION is {seconds} s, below {LEAST_UNDO_S}");
     let reason = "the undo for a snapshot chunk may expire before the chunk is read (CDC-8001)";
@@ -68,7 +68,7 @@ fn undo(case: &Case<'_>) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, ADVICE, what, reason, remedy))
 }
 
-fn statistics(case: &Case<'_>) -> Option<Finding> {
+fn statistics(case: &RuleInput<'_>) -> Option<Finding> {
     let (what, reason) =
         ("fixed objects have no statistics", "queries on the redo log views may be slow");
     let remedy = "EXEC DBMS_STATS.GATHER_FIXED_OBJECTS_STATS;";

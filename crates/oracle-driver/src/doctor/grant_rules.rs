@@ -3,12 +3,12 @@
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::Code;
 
-use super::Case;
+use super::RuleInput;
 use super::codes::{NOT_EXAMINED, STOPS};
 use crate::grants::{Grant, Grantee, OF_DOCTOR, OF_TABLES, PACKAGES};
 use crate::statement::joined;
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
     let (of_doctor, of_task) = case.facts.denied.iter().partition(|view| OF_DOCTOR.contains(view));
     let views = |views: Vec<&'static str>| views.into_iter().map(Grant::View);
     let needed = views(of_task).chain(packages(case)).chain(privileges(case, &["LOGMINING"]));
@@ -30,12 +30,12 @@ pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
     found.into_iter().flatten().collect()
 }
 
-fn packages(case: &Case<'_>) -> Vec<Grant> {
+fn packages(case: &RuleInput<'_>) -> Vec<Grant> {
     let needed = &PACKAGES[..if case.settings.builds.is_some() { 2 } else { 1 }];
     missing(needed, case.facts.packages.as_deref()).map(Grant::Package).collect()
 }
 
-fn privileges(case: &Case<'_>, needed: &[&'static str]) -> Vec<Grant> {
+fn privileges(case: &RuleInput<'_>, needed: &[&'static str]) -> Vec<Grant> {
     missing(needed, case.facts.privileges.as_deref()).map(Grant::Privilege).collect()
 }
 
@@ -47,7 +47,7 @@ fn missing(needed: &[&'static str], held: Option<&[String]>) -> impl Iterator<It
 }
 
 fn lacking(
-    case: &Case<'_>,
+    case: &RuleInput<'_>,
     (severity, code, reason): (Severity, &'static str, &str),
     grants: Vec<Grant>,
 ) -> Option<Finding> {

@@ -23,7 +23,7 @@ use facts::Facts;
 use inquiry::Inquiry;
 
 /// The input of the doctor's rules.
-struct Case<'a> {
+struct RuleInput<'a> {
     settings: &'a Settings,
     stored: Option<&'a Position>,
     facts: Facts,
@@ -39,7 +39,7 @@ pub(crate) fn examine(
     let deadline = Instant::now() + patience;
     login.queries.timeout = patience;
     let facts = Facts::gather(Inquiry::new(Link::open(&login)?, deadline), settings);
-    let case = Case { settings, stored, facts };
+    let case = RuleInput { settings, stored, facts };
     let rules = [
         grant_rules::findings,
         database_rules::findings,

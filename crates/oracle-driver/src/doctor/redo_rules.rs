@@ -5,7 +5,7 @@ use highwater_oracle::mining::inventory;
 use highwater_oracle::position::Lanes;
 use highwater_oracle::{Code, LogPlace, OracleError, Role};
 
-use super::Case;
+use super::RuleInput;
 use super::codes::{ADVICE, REDO, stop};
 use crate::archive::HOUR_S;
 
@@ -14,14 +14,14 @@ const MOST_SWITCHES: u64 = 6;
 /// The downtime that a connector should be able to survive, in hours.
 const DOWNTIME_H: u64 = 24;
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
     [gone, switches, reach, rds_retention, dictionary]
         .iter()
         .filter_map(|rule| rule(case))
         .collect()
 }
 
-fn gone(case: &Case<'_>) -> Option<Finding> {
+fn gone(case: &RuleInput<'_>) -> Option<Finding> {
     let (facts, identity) = (&case.facts, case.facts.database.as_ref()?.identity);
     let lanes = &case.stored.filter(|stored| stored.base.identity == identity)?.lanes;
     let oldest = inventory::oldest(
@@ -44,7 +44,7 @@ fn gone(case: &Case<'_>) -> Option<Finding> {
     Some(stop(OracleError::new(Code::LogPurged, what, remedy)))
 }
 
-fn switches(case: &Case<'_>) -> Option<Finding> {
+fn switches(case: &RuleInput<'_>) -> Option<Finding> {
     let hours = case.facts.archive.as_ref()?.hours(7 * 24);
     let peak = hours.into_iter().max_by_key(|it| it.logs).filter(|it| it.logs > MOST_SWITCHES)?;
     let what = format!(
@@ -69,11 +69,11 @@ fn switches(case: &Case<'_>) -> Option<Finding> {
 
 /// Returns the required redo retention in hours. It includes the journal threshold, because an
 /// unjournaled transaction holds the position back.
-fn needed_h(case: &Case<'_>) -> u64 {
+fn needed_h(case: &RuleInput<'_>) -> u64 {
     DOWNTIME_H + case.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
 }
 
-fn reach(case: &Case<'_>) -> Option<Finding> {
+fn reach(case: &RuleInput<'_>) -> Option<Finding> {
     let hours = case.facts.archive.as_ref()?.reach_h().filter(|hours| *hours < needed_h(case))?;
     Some(short_retention(
         case,
@@ -82,13 +82,13 @@ fn reach(case: &Case<'_>) -> Option<Finding> {
     ))
 }
 
-fn rds_retention(case: &Case<'_>) -> Option<Finding> {
+fn rds_retention(case: &RuleInput<'_>) -> Option<Finding> {
     let hours = case.facts.rds_retention_h.filter(|hours| *hours < needed_h(case))?;
     let severity = if hours == 0 { Severity::Error } else { Severity::Warning };
     Some(short_retention(case, severity, &format!("RDS keeps archived logs for {hours} hours")))
 }
 
-fn short_retention(case: &Case<'_>, severity: Severity, what: &str) -> Finding {
+fn short_retention(case: &RuleInput<'_>, severity: Severity, what: &str) -> Finding {
     let reason = format!(
         "resuming after {DOWNTIME_H} hours of downtime requires {} hours of redo",
         needed_h(case)
@@ -96,7 +96,7 @@ fn short_retention(case: &Case<'_>, severity: Severity, what: &str) -> Finding {
     Finding::new(severity, REDO, what, reason, case.facts.platform.retention(needed_h(case)))
 }
 
-fn dictionary(case: &Case<'_>) -> Option<Finding> {
+fn dictionary(case: &RuleInput<'_>) -> Option<Finding> {
     let (what, remedy) = without_dictionary(case)?;
     let reason =
         "a connector that is lagging when a table is altered or dropped stops with CDC-6001";
@@ -104,7 +104,7 @@ fn dictionary(case: &Case<'_>) -> Option<Finding> {
 }
 
 /// Returns the cause and remedy if no redo dictionary is usable.
-fn without_dictionary(case: &Case<'_>) -> Option<(&'static str, String)> {
+fn without_dictionary(case: &RuleInput<'_>) -> Option<(&'static str, String)> {
     let (database, settings) = (case.facts.database.as_ref()?, case.settings);
     let patch = |key| format!("highwater connector patch {CONNECTOR_NAME} {key}");
     let kept = || {

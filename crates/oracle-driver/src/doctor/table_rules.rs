@@ -7,7 +7,7 @@ use highwater_oracle::schema::{ColumnType, KeySource};
 use highwater_oracle::transaction::lob_assembler::LobMode;
 use highwater_oracle::{Code, ColumnLayout, OracleError, SupplementalLogging, TableName};
 
-use super::Case;
+use super::RuleInput;
 use super::codes::{ADVICE, LOGGING, STOPS, TABLES};
 use super::tables::Table;
 use crate::statement::{joined, qualified, quoted};
@@ -18,10 +18,11 @@ const NAMED: usize = 20;
 const IGNORED: &str = "LogMiner does not return readable changes for such tables";
 
 /// A description of a table's problem, and its remedy.
-type Fault = Option<(String, String)>;
+type Violation = Option<(String, String)>;
 
 /// A rule: severity, code, summary, reason, and the check of one table.
-type Rule = (Severity, &'static str, &'static str, &'static str, fn(&Case<'_>, &Table) -> Fault);
+type Rule =
+    (Severity, &'static str, &'static str, &'static str, fn(&RuleInput<'_>, &Table) -> Violation);
 
 const RULES: [Rule; 8] = [
     (
@@ -64,7 +65,7 @@ const RULES: [Rule; 8] = [
     ),
 ];
 
-pub(super) fn findings(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn findings(case: &RuleInput<'_>) -> Vec<Finding> {
     match case.facts.tables.as_deref() {
         None => Vec::new(),
         Some([]) => vec![no_tables()],
@@ -87,7 +88,7 @@ fn no_tables() -> Finding {
 
 fn apply(
     &(severity, code, what, reason, test): &Rule,
-    case: &Case<'_>,
+    case: &RuleInput<'_>,
     tables: &[Table],
 ) -> Option<Finding> {
     let mut faults = tables.iter().filter_map(|table| test(case, table));
@@ -99,7 +100,7 @@ fn apply(
     (count > 0).then(|| Finding::new(severity, code, what, reason, remedies.join("\n")))
 }
 
-fn logs_only(level: SupplementalLogging, case: &Case<'_>, table: &Table) -> Fault {
+fn logs_only(level: SupplementalLogging, case: &RuleInput<'_>, table: &Table) -> Violation {
     let logged = match (table.layout.logging, case.facts.logging?) {
         (SupplementalLogging::None, of_all) | (_, of_all @ SupplementalLogging::All) => of_all,
         (own, _) => own,
@@ -109,24 +110,24 @@ fn logs_only(level: SupplementalLogging, case: &Case<'_>, table: &Table) -> Faul
         .then(|| (name.to_string(), alter(case, name, "ADD SUPPLEMENTAL LOG DATA (ALL) COLUMNS")))
 }
 
-fn alter(case: &Case<'_>, table: &TableName, how: &str) -> String {
+fn alter(case: &RuleInput<'_>, table: &TableName, how: &str) -> String {
     let pdb = table.pdb.as_deref().filter(|_| case.facts.is_cdb_root());
     let enter = pdb.map(|pdb| format!("ALTER SESSION SET CONTAINER = {};\n", quoted(pdb)));
     format!("{}ALTER TABLE {} {how};", enter.unwrap_or_default(), qualified(table))
 }
 
 /// Reports the table with its columns that match `is_at_fault`, if there are any.
-fn columns(table: &Table, remedy: &str, is_at_fault: impl Fn(&ColumnLayout) -> bool) -> Fault {
+fn columns(table: &Table, remedy: &str, is_at_fault: impl Fn(&ColumnLayout) -> bool) -> Violation {
     let found: Vec<_> = table.layout.columns.iter().filter(|it| is_at_fault(it)).collect();
     let names = joined(found.iter().map(|it| format!("{} {}", it.name, it.type_name)), ", ");
     (!found.is_empty()).then(|| (format!("{} ({names})", table.layout.name), remedy.to_owned()))
 }
 
-fn is_excluded(case: &Case<'_>, table: &Table, column: &str) -> bool {
+fn is_excluded(case: &RuleInput<'_>, table: &Table, column: &str) -> bool {
     case.settings.tables.columns.excludes(&table.layout.name, column)
 }
 
-fn unsupported(case: &Case<'_>, table: &Table) -> Fault {
+fn unsupported(case: &RuleInput<'_>, table: &Table) -> Violation {
     let remedy = "change the columns, or list the tables in cdc.tables.exclude; for types other than \
                   BOOLEAN, JSON and VECTOR, listing the columns in cdc.columns.exclude is enough";
     columns(table, remedy, |column| {
@@ -135,7 +136,7 @@ fn unsupported(case: &Case<'_>, table: &Table) -> Fault {
     })
 }
 
-fn long_names(_: &Case<'_>, table: &Table) -> Fault {
+fn long_names(_: &RuleInput<'_>, table: &Table) -> Violation {
     let (name, remedy) =
         (&table.layout.name, "shorten the names, or list the tables in cdc.tables.exclude");
     let is_long = highwater_oracle::engine::is_too_long_for_logminer;
@@ -143,18 +144,18 @@ fn long_names(_: &Case<'_>, table: &Table) -> Fault {
     columns(table, remedy, |column| is_long(&column.name)).or(own)
 }
 
-fn extended(case: &Case<'_>, table: &Table) -> Fault {
+fn extended(case: &RuleInput<'_>, table: &Table) -> Violation {
     columns(table, "convert the columns to BLOB, or list them in cdc.columns.exclude", |column| {
         column.column_type() == ColumnType::Raw
             && is_unsupported(column, is_excluded(case, table, &column.name))
     })
 }
 
-fn key(case: &Case<'_>, table: &Table) -> Result<KeySource, OracleError> {
+fn key(case: &RuleInput<'_>, table: &Table) -> Result<KeySource, OracleError> {
     Ok(case.settings.keys.choose(&table.layout, |column| is_excluded(case, table, column))?.source)
 }
 
-fn keyless(case: &Case<'_>, table: &Table) -> Fault {
+fn keyless(case: &RuleInput<'_>, table: &Table) -> Violation {
     let remedy = match case.settings.keys.choose(&table.layout, |_| false) {
         Ok(_) => {
             "stop excluding or masking the key column, or specify another key in cdc.key.columns"
@@ -164,13 +165,13 @@ fn keyless(case: &Case<'_>, table: &Table) -> Fault {
     key(case, table).err().map(|error| (error.what, remedy.to_owned()))
 }
 
-fn moving(case: &Case<'_>, table: &Table) -> Fault {
+fn moving(case: &RuleInput<'_>, table: &Table) -> Violation {
     let name = &table.layout.name;
     let moves = table.has_row_movement && key(case, table) == Ok(KeySource::RowId);
     moves.then(|| (name.to_string(), alter(case, name, "DISABLE ROW MOVEMENT")))
 }
 
-fn large(case: &Case<'_>, table: &Table) -> Fault {
+fn large(case: &RuleInput<'_>, table: &Table) -> Violation {
     let effect = match case.settings.lobs.mode {
         LobMode::Skip => "set cdc.lob.mode if you need these values; records currently omit them",
         LobMode::Inline => {

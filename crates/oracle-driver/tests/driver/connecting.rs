@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use highwater_oracle::{ErrorClass, SessionError};
-use highwater_oracle_double::{Fault, Listening, Profile};
+use highwater_oracle_double::{Fault, ListenerConfig, Profile};
 use highwater_oracle_sim::SimulationSettings;
 use highwater_testkit::Certificate;
 
@@ -13,7 +13,7 @@ use crate::rig::{Rig, open};
 /// A delay that outlasts any test.
 const FROZEN: Fault = Fault::Delay(Duration::from_secs(300));
 
-fn rig(listening: Listening) -> Rig {
+fn rig(listening: ListenerConfig) -> Rig {
     Rig::new(SimulationSettings::default(), listening)
 }
 
@@ -23,11 +23,11 @@ fn refusal(rig: &Rig, more: &[(&str, &str)]) -> SessionError {
 
 #[test]
 fn a_database_is_found_by_service_sid_redirect_and_the_second_address_of_a_list() {
-    let rig = rig(Listening::default());
+    let rig = rig(ListenerConfig::default());
     let port = rig.double.port();
-    let scan = self::rig(Listening {
+    let scan = self::rig(ListenerConfig {
         redirect: Some(([127, 0, 0, 1], port).into()),
-        ..Listening::default()
+        ..ListenerConfig::default()
     });
     let address = |port| format!("(ADDRESS=(PROTOCOL=TCP)(HOST=127.0.0.1)(PORT={port}))");
     for url in [
@@ -49,7 +49,7 @@ fn a_database_is_found_by_service_sid_redirect_and_the_second_address_of_a_list(
 #[test]
 fn tls_trusts_only_the_wallet() {
     let [own, other] = [(); 2].map(|()| Certificate::self_signed(&["localhost"]));
-    let rig = rig(Listening { tls: Some(own.server_config()), ..Listening::default() });
+    let rig = rig(ListenerConfig { tls: Some(own.server_config()), ..ListenerConfig::default() });
     let wallet = [("cdc.database.wallet.location", rig.folder.path().to_str().unwrap())];
     assert_eq!(refusal(&rig, &wallet).class, ErrorClass::Unfit, "{}", refusal(&rig, &wallet));
     std::fs::write(rig.folder.path().join("ewallet.pem"), other.cert).unwrap();
@@ -60,7 +60,7 @@ fn tls_trusts_only_the_wallet() {
 
 #[test]
 fn logon_errors_are_classified_and_contain_no_password() {
-    let rig = rig(Listening::default());
+    let rig = rig(ListenerConfig::default());
     for (key, value, class) in [
         ("cdc.database.password", "hush", ErrorClass::Privilege),
         ("cdc.database.service", "DOWN", ErrorClass::Transient),
@@ -77,8 +77,8 @@ fn logon_errors_are_classified_and_contain_no_password() {
 #[test]
 fn driver_panic_at_logon_becomes_an_error_with_a_remedy() {
     for listening in [
-        Listening { only_11g_verifier: true, ..Listening::default() },
-        Listening { native_encryption: true, ..Listening::default() },
+        ListenerConfig { only_11g_verifier: true, ..ListenerConfig::default() },
+        ListenerConfig { native_encryption: true, ..ListenerConfig::default() },
     ] {
         let error = refusal(&rig(listening), &[]);
         assert!(error.class == ErrorClass::Unfit && error.message.contains("use TLS"), "{error}");
@@ -87,7 +87,7 @@ fn driver_panic_at_logon_becomes_an_error_with_a_remedy() {
 
 #[test]
 fn logon_times_out_on_a_silent_port() {
-    let (rig, silent) = (rig(Listening::default()), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (rig, silent) = (rig(ListenerConfig::default()), TcpListener::bind("127.0.0.1:0").unwrap());
     let mut settings =
         rig.settings(&[("cdc.database.port", &silent.local_addr().unwrap().port().to_string())]);
     settings.queries.timeout = Duration::from_millis(200);
@@ -100,7 +100,7 @@ fn logon_times_out_on_a_silent_port() {
 
 #[test]
 fn frozen_server_blocks_neither_calls_nor_drop() {
-    let (rig, began) = (rig(Listening::default()), Instant::now());
+    let (rig, began) = (rig(ListenerConfig::default()), Instant::now());
     let mut settings = rig.settings(&[]);
     settings.queries.timeout = Duration::from_secs(5);
     // The timeout also applies to the logon, which may miss it on a busy machine.
@@ -123,9 +123,9 @@ fn no_damaged_byte_of_an_answer_ends_the_process() {
 
 fn damage_each_byte() {
     let flip = |place: usize| {
-        let rig = rig(Listening {
+        let rig = rig(ListenerConfig {
             profile: [Profile::V19, Profile::V23][place % 2],
-            ..Listening::default()
+            ..ListenerConfig::default()
         });
         let mut settings = rig.settings(&[]);
         settings.queries.timeout = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use highwater_oracle::{Operation, RedoProfile, Sessions as _, TableName};
 use highwater_oracle_driver::{Driver, Platform};
 use highwater_oracle_sim::SimulationSettings;
 
-use crate::rig::{PATIENCE, Rig, script};
+use crate::rig::{Rig, TEST_TIMEOUT, script};
 
 /// Overrides of view columns, each with text from the finding that it must cause.
 const FAULTS: &[(&str, &str)] = &[
@@ -51,7 +51,7 @@ fn rig() -> Rig {
 }
 
 fn examine(rig: &Rig, keys: &[(&str, &str)], stored: Option<&Position>) -> Vec<Finding> {
-    Driver::default().examine(&rig.settings(keys), stored, PATIENCE).unwrap()
+    Driver::default().examine(&rig.settings(keys), stored, TEST_TIMEOUT).unwrap()
 }
 
 #[track_caller]
@@ -194,7 +194,7 @@ fn the_newest_log_is_counted() {
     let settings = rig.settings(&[]);
     let topology =
         Topology::probe(&mut *rig.session(&[]).unwrap(), &settings.mining, None).unwrap();
-    let profile = Driver::default().redo_profile(&settings, &topology, PATIENCE).unwrap();
+    let profile = Driver::default().redo_profile(&settings, &topology, TEST_TIMEOUT).unwrap();
     let report = profile.report(&settings.tables.tables);
     assert!(
         report["complete"] == true && report["hours"][0]["logs"].as_u64() > Some(0),

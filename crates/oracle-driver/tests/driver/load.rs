@@ -8,12 +8,12 @@ use highwater_oracle::{
     TableRows,
 };
 use highwater_oracle_double::{
-    Backend, Double, Instance, Listening, Ora, Reply, Statements, Value,
+    Backend, Double, Instance, ListenerConfig, Ora, Reply, Statements, Value,
 };
 use highwater_oracle_sim::{Call, Moment, SimulationSettings, ora};
 
 use crate::reading::layouts;
-use crate::rig::{PATIENCE, Rig};
+use crate::rig::{Rig, TEST_TIMEOUT};
 
 /// Starts LogMiner on the newest log, and returns the number of transaction starts and ends in it.
 pub(crate) fn mine(session: &mut dyn Session) -> Result<usize, SessionError> {
@@ -102,7 +102,8 @@ impl Statements for GatedSession {
             let mut count = count.lock().unwrap();
             *count += 1;
             changed.notify_all();
-            let waited = changed.wait_timeout_while(count, PATIENCE, |it| *it < self.0.together);
+            let waited =
+                changed.wait_timeout_while(count, TEST_TIMEOUT, |it| *it < self.0.together);
             if waited.unwrap().1.timed_out() {
                 return Reply::Failed(Ora::new(600, "the ranges are not read in parallel"));
             }
@@ -143,7 +144,7 @@ fn ranges_are_read_in_parallel_on_as_many_sessions_as_the_database_allows() {
         for (max_logins, together, logins) in [(9, 4, 5), (3, 2, 4), (2, 1, 3)] {
             let (instance, ranges) = (rig.instance.clone(), Arc::default());
             let gate = Gate { instance, max_logins, together, logins: Arc::default(), ranges };
-            let double = Double::start(Listening::default(), Arc::new(gate.clone())).unwrap();
+            let double = Double::start(ListenerConfig::default(), Arc::new(gate.clone())).unwrap();
             let port = double.port().to_string();
             let keys = [("cdc.database.port", &*port), ("cdc.snapshot.threads", "4")];
             assert!(

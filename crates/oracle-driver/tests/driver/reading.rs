@@ -6,7 +6,7 @@ use highwater_oracle::{
     ColumnLayout, ColumnValue, Dictionary, LogQuery, MiningStart, RedoRow, RowMark, RowQuery, Scn,
     Session, SessionError, TableLayout, TableRead, TableRow, TableRows,
 };
-use highwater_oracle_double::{Listening, Profile};
+use highwater_oracle_double::{ListenerConfig, Profile};
 use highwater_oracle_sim::{Quirk, SimulationSettings};
 
 use crate::rig::Rig;
@@ -22,7 +22,7 @@ pub(crate) fn rich(profile: Profile) -> Rig {
         quirks,
         ..SimulationSettings::seeded(5)
     };
-    let rig = Rig::new(settings, Listening { profile, ..Listening::default() });
+    let rig = Rig::new(settings, ListenerConfig { profile, ..ListenerConfig::default() });
     // No table can be read as of an SCN before a DDL on it.
     rig.simulation.run(600);
     rig

@@ -12,13 +12,13 @@ use highwater_connector::{
 };
 use highwater_oracle::settings::{Settings, definition};
 use highwater_oracle::{OracleConnector, Session, SessionError, Sessions as _};
-use highwater_oracle_double::{Double, Grants, Instance, Listening};
+use highwater_oracle_double::{Double, Grants, Instance, ListenerConfig};
 use highwater_oracle_driver::{Driver, Platform, Setup};
 use highwater_oracle_sim::{Simulation, SimulationSettings};
 use serde_json::Value;
 
 /// Timeout for events that must occur, long enough for a slow machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Rig {
     pub(crate) simulation: Simulation,
@@ -30,7 +30,7 @@ pub(crate) struct Rig {
 impl Rig {
     /// Creates a database whose user has exactly the privileges that `highwater oracle setup-sql`
     /// grants.
-    pub(crate) fn new(settings: SimulationSettings, listening: Listening) -> Self {
+    pub(crate) fn new(settings: SimulationSettings, listening: ListenerConfig) -> Self {
         let script = script(Platform::OnPremises, settings.pdbs > 0 && !settings.is_in_pdb);
         let simulation = Simulation::at(settings, 300);
         let instance = Instance::new(simulation.clone());
@@ -40,7 +40,7 @@ impl Rig {
     }
 
     pub(crate) fn of(settings: SimulationSettings) -> Self {
-        Self::new(settings, Listening::default())
+        Self::new(settings, ListenerConfig::default())
     }
 
     /// Overrides columns of views, given as `VIEW.COLUMN=value,...`.
@@ -151,7 +151,7 @@ impl Running {
             if let Some(found) = self.came.iter().find(|came| is_wanted(came)) {
                 return found.clone();
             }
-            assert!(began.elapsed() < PATIENCE, "it has not come: {}", self.task.activity());
+            assert!(began.elapsed() < TEST_TIMEOUT, "it has not come: {}", self.task.activity());
             self.simulation.run(10);
             for item in self.task.poll().await.unwrap() {
                 let SourceItem::Record(record) = item else { continue };

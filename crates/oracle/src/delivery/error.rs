@@ -3,7 +3,7 @@
 use highwater_cdc::ValueError;
 
 use super::shape::Shape;
-use super::value::form::Misfit;
+use super::value::form::LiteralError;
 use crate::statement::StatementError;
 use crate::{Code, OracleError, RedoPoint, TransactionKey, Verb};
 
@@ -71,7 +71,7 @@ pub(crate) fn named_twice(shape: &Shape, column: &str) -> OracleError {
 }
 
 /// Returns the error for a value that does not fit its column's type.
-pub(crate) fn misfit(shape: &Shape, column: usize, misfit: &Misfit) -> OracleError {
+pub(crate) fn misfit(shape: &Shape, column: usize, misfit: &LiteralError) -> OracleError {
     decode(format!(
         "cannot decode column {} in a row of {}: {misfit}",
         shape.name(column),
@@ -132,7 +132,7 @@ impl From<ValueError> for OracleError {
     fn from(error: ValueError) -> Self {
         match error {
             ValueError::Unrepresentable(column, _) => {
-                decode(format!("cannot deliver column {column}: {}", Misfit::Mode))
+                decode(format!("cannot deliver column {column}: {}", LiteralError::Mode))
             }
             error => decode(error.to_string()),
         }

@@ -8,7 +8,7 @@ use super::hashing::{digits, unmarked};
 use super::output::{Output, OversizedLob};
 use super::shape::Shape;
 use super::value::debezium::Rewrite;
-use super::value::form::{Form, Misfit};
+use super::value::form::{Form, LiteralError};
 use crate::schema::is_system_column;
 use crate::statement::{Columns, Literal};
 use crate::{LobColumn, LobValue, OracleError, Verb};
@@ -159,9 +159,9 @@ fn rewritten<'s>(
     literal: &Literal<'_>,
     rewrite: Rewrite,
     scratch: &'s mut Scratch,
-) -> Result<Cell<'s>, Misfit> {
+) -> Result<Cell<'s>, LiteralError> {
     let Cell::Text(text) = form.cell(literal, scratch)? else { return Ok(Cell::Null) };
-    scratch.text = rewrite.apply(text).ok_or(Misfit::Mode)?;
+    scratch.text = rewrite.apply(text).ok_or(LiteralError::Mode)?;
     Ok(Cell::Text(&scratch.text))
 }
 

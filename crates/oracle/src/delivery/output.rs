@@ -11,7 +11,7 @@ use highwater_connector::{Generation, Json, Position, RecordPath, SourceRecord, 
 
 use super::image::{Images, LargeObjects};
 use super::shape::Shape;
-use super::shapes::{Compiling, Shapes};
+use super::shapes::{ShapeContext, Shapes};
 use super::source::{DEBEZIUM_FIELDS, format};
 use super::split::SplitLimits;
 use super::topic_names::{OwnTopics, TopicNames};
@@ -164,7 +164,7 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) -> Result<Arc<Shape>, OracleError> {
         let Output { database, topics, debezium, .. } = &mut self.output;
-        let compiling = Compiling { layouts, topics, database, debezium, at };
+        let compiling = ShapeContext { layouts, topics, database, debezium, at };
         let (shape, fresh) = self.shapes.shape(table, version, compiling)?;
         out.extend(
             fresh.map(|fresh| description_record(&self.own_topics().schema, &fresh, position())),

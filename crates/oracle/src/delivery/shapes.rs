@@ -25,7 +25,7 @@ pub(crate) struct Shapes {
 }
 
 /// The inputs for compiling a shape.
-pub(crate) struct Compiling<'a> {
+pub(crate) struct ShapeContext<'a> {
     pub(crate) layouts: &'a Layouts,
     pub(crate) topics: &'a mut TopicNames,
     /// Database name, used for tables that are not in a PDB.
@@ -51,7 +51,7 @@ impl Shapes {
         &mut self,
         table: &Arc<TableName>,
         version: u32,
-        compiling: Compiling<'_>,
+        compiling: ShapeContext<'_>,
     ) -> Result<(Arc<Shape>, Option<TableDescription>), OracleError> {
         if let Some(((last, at), shape)) = &self.last
             && *at == version
@@ -71,10 +71,10 @@ impl Shapes {
     fn compile(
         &mut self,
         name: &Known,
-        compiling: Compiling<'_>,
+        compiling: ShapeContext<'_>,
     ) -> Result<(Arc<Shape>, Option<TableDescription>), OracleError> {
         let (table, number) = name;
-        let Compiling { layouts, topics, database, debezium, at } = compiling;
+        let ShapeContext { layouts, topics, database, debezium, at } = compiling;
         let version = layouts.numbered(table, *number)?;
         let topic = topics.topic(table)?;
         let is_excluded = |column: &str| layouts.is_excluded(table, column);

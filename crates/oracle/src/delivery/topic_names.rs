@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::route::{TopicRegistry, TopicRule};
-use highwater_connector::{Keeps, SideTopic, Writers, schema_topic};
+use highwater_connector::{Retention, SideTopic, Writers, schema_topic};
 
 use super::template::Template;
 use crate::{Code, OracleError, TableName};
@@ -52,7 +52,7 @@ impl OwnTopics {
 
     /// Returns the side topics that the worker must create, each with its retention.
     pub fn side(&self) -> Vec<SideTopic> {
-        let days = |days: u64| Keeps::For(Duration::from_secs(days * 86_400));
+        let days = |days: u64| Retention::For(Duration::from_secs(days * 86_400));
         let topic = |name: &Arc<str>, keeps| SideTopic {
             name: name.to_string(),
             keeps,
@@ -62,7 +62,7 @@ impl OwnTopics {
             topic(&self.ops, days(7)),
             topic(&self.heartbeat, days(1)),
             topic(&self.dead_letters, days(7)),
-            topic(&self.journal, Keeps::Newest),
+            topic(&self.journal, Retention::Newest),
             SideTopic { writers: Writers::Anybody, ..topic(&self.signals, days(7)) },
         ]
     }
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_the_journal_topic_is_compacted() {
-        let kept = |topic: SideTopic| (topic.name, topic.keeps == Keeps::Newest);
+        let kept = |topic: SideTopic| (topic.name, topic.keeps == Retention::Newest);
         let side: Vec<_> = OwnTopics::of("shop").side().into_iter().map(kept).collect();
         let expected = [
             ("shop.cdc.ops", false),

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::TransactionKey;
 use crate::delivery::{DeadLetter, OpsEvent, OpsKind};
 use crate::transaction::entry::EntrySummary;
 use crate::transaction::orphans::{OpenInDatabase, Suspect};
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     pub(super) fn give_up(&mut self) -> Result<(), Stopped> {
         self.discard_old()?;
         self.release_orphans()

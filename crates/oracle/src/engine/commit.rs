@@ -3,14 +3,14 @@
 use highwater_connector::SourceRecord;
 
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Delivered, HeartbeatReason, PositionAt};
 use crate::position::{CommitPoint, Skip, TransactionPositions};
 use crate::transaction::lob::assembler::LobMode;
 use crate::{Committed, RedoPoint, RedoRow};
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     pub(super) fn commit(&mut self, row: &RedoRow) -> Result<(), Stopped> {
         if self.is_of_earlier(row) {
             return Ok(());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, RecordPosition, Stopped};
 use crate::delivery::{DdlEffect, DdlEvent, OpsEvent, OpsKind};
 use crate::position::{CommitPoint, Skip};
@@ -12,7 +12,7 @@ use crate::schema::{Ddl, DdlClass, Effect, LastDdl, classify};
 use crate::snapshot::SnapshotMode;
 use crate::{Code, Cursor, Marks, OracleError, RedoRow, TableLayout, TableName};
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
     pub(super) fn meet_tables(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();

@@ -7,14 +7,14 @@ use highwater_cdc::filter::Patterns;
 use highwater_cdc::snapshot::QueuedSnapshot;
 
 use super::Engine;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use crate::statement::{Literal, read_row};
 use crate::{Change, LobValue, TableName, Verb};
 
 /// Maximum number of queued snapshots. Each is stored in the offset.
 const MAX_QUEUED: usize = 32;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Handles a record of the signal topic. `None` is a record for another connector.
     pub(crate) fn debezium_signal(&mut self, offset: u64, value: Option<&[u8]>) {
         if let Some(value) = value {

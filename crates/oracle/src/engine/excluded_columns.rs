@@ -21,14 +21,14 @@ const WITHHELD: &str = "(withheld)";
 type Captured = HashMap<String, Option<Hash>>;
 
 /// Removes or hashes the values of excluded and masked columns in redo SQL.
-pub(super) struct Withholding {
+pub(super) struct ColumnRedactor {
     filter: ColumnFilter,
     quoting: Quoting,
     /// The captured columns of each table version. `None` if all columns are captured.
     captured: HashMap<(Arc<TableName>, u32), Option<Captured>>,
 }
 
-impl Withholding {
+impl ColumnRedactor {
     pub(super) fn new(filter: ColumnFilter, quoting: Quoting) -> Self {
         Self { filter, quoting, captured: HashMap::new() }
     }

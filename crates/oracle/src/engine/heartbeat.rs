@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Heartbeat, HeartbeatReason};
 
 /// Interval at which a position is offered for storage while nothing is delivered (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     pub(super) fn beat(&mut self) -> Result<(), Stopped> {
         self.advance_position()?;
         if self.delivery.is_debezium_heartbeat_due() {

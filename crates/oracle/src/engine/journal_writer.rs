@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped, put};
 use crate::position::{CommitPoint, Position, Skip};
 use crate::transaction::journal::End;
@@ -15,7 +15,7 @@ use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 /// transactions hold the position back, as short ones do.
 const MOST_JOURNALED: usize = 1_024;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Journals the transactions that have become long, and removes those whose end is stored.
     pub(super) fn keep_journal(&mut self) -> Result<(), Stopped> {
         self.remove_ended()?;

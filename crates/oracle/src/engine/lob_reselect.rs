@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, is_real_row_id};
 use crate::schema::LayoutVersion;
@@ -16,7 +16,7 @@ use crate::{
 /// ORA codes meaning that the column or table has since been dropped.
 const GONE: [Option<u32>; 2] = [Some(904), Some(942)];
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Fills in the large objects that a change lacks. Those that cannot be read remain marked as
     /// having no value.
     pub(super) fn reselect(&mut self, change: &mut Change, commit: Scn) -> Result<(), Stopped> {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::hash_of;
 use crate::model::row::{Operation, RedoRow};
@@ -18,7 +18,7 @@ use crate::transaction::lob::piece::{
 use crate::transaction::lob::row_id::is_placeholder;
 use crate::{Change, ColumnLayout, Image, TableName, TransactionKey, Verb};
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Returns true if a change may be one of several rows of its statement.
     pub(super) fn has_large_objects(&self, key: TransactionKey, change: &Change) -> bool {
         change.verb != Verb::Delete

@@ -46,7 +46,7 @@ use crate::transaction::journal::{Journal, JournalSettings};
 use crate::transaction::lob::assembler::{LobAssembler, LobSettings};
 use crate::transaction::orphans::{OrphanSettings, OrphanWatch};
 use crate::{OracleError, Scn, TableName, TransactionKey};
-use output::{Closed, Outlet};
+use output::{Closed, RecordOutput};
 
 pub use journal_restore::JournalTopic;
 pub(crate) use signals::SignalTopic;
@@ -128,7 +128,7 @@ pub struct EngineProgress {
     pub warnings: Vec<String>,
 }
 
-/// Mines one database and writes the committed changes to an `Outlet`.
+/// Mines one database and writes the committed changes to an `RecordOutput`.
 pub struct Engine<O> {
     settings: EngineSettings,
     session: Box<dyn Session>,
@@ -136,7 +136,7 @@ pub struct Engine<O> {
     layouts: Layouts,
     buffer: Buffer,
     lobs: LobAssembler,
-    withholding: excluded_columns::Withholding,
+    withholding: excluded_columns::ColumnRedactor,
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshot_reader::Snapshots,
@@ -181,7 +181,7 @@ type RecordPosition = Arc<dyn highwater_connector::Position>;
 /// it.
 type LastPut = Option<(RecordPosition, bool)>;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Reads any due snapshot chunks, then reads and applies one mining step.
     ///
     /// After an error, the engine must be discarded, because the step may be partly applied. A new
@@ -334,7 +334,7 @@ impl<O: Outlet> Engine<O> {
 }
 
 /// Passes all records to the outlet, and remembers the last one's position and boundary.
-fn put<O: Outlet>(
+fn put<O: RecordOutput>(
     outlet: &mut O,
     records: &mut Vec<SourceRecord>,
     last_put: &mut LastPut,

@@ -4,12 +4,12 @@ use highwater_cdc::debezium::side::Notification;
 
 use super::Engine;
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use crate::TableName;
 
 type Data = Vec<(&'static str, String)>;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Sends a notification to the enabled channels. `request` is `None` for the first snapshot.
     pub(super) fn notify(&mut self, request: Option<&str>, kind: &'static str, data: Data) {
         let options = &self.settings.output.debezium.options;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use highwater_connector::SourceRecord;
 
 use super::heartbeat::now_ms;
-use super::output::{Closed, Outlet};
+use super::output::{Closed, RecordOutput};
 use super::{Engine, Stopped};
 use crate::TableName;
 use crate::delivery::{OpsEvent, OpsKind, SnapshotTable};
 use crate::mining::objects::TableChanges;
 use crate::session::SessionError;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Reports an event on the ops topic.
     pub(super) fn say(&mut self, event: &OpsEvent) {
         let position = self.safe();

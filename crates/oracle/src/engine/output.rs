@@ -13,7 +13,7 @@ pub struct Closed;
 
 /// Receives the engine's records in order. It blocks when full, so that the engine never runs ahead
 /// of storage.
-pub trait Outlet {
+pub trait RecordOutput {
     /// Drains `records`, starting with the first.
     ///
     /// # Errors
@@ -35,3 +35,7 @@ pub trait Outlet {
     /// Returns [`Closed`] if the outlet was closed.
     fn wait(&mut self, time: Duration) -> Result<(), Closed>;
 }
+
+// Former names.
+#[doc(hidden)]
+pub use self::RecordOutput as Outlet;

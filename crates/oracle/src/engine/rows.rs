@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{DeadLetter, OnDecodeError, OpsEvent, OpsKind};
 use crate::mining::StagedRow;
@@ -17,7 +17,7 @@ use crate::{
     TransactionKey, Verb,
 };
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     pub(super) fn row(&mut self, row: StagedRow) -> Result<(), Stopped> {
         let row = match row {
             StagedRow::Whole(row) => row,

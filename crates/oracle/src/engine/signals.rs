@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use highwater_cdc::snapshot::{Refusal, Request, Signal};
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{OpsEvent, OpsKind};
 use crate::snapshot::SnapshotMode;
@@ -25,7 +25,7 @@ pub(crate) struct SignalTopic {
     pub(crate) handled: Option<u64>,
 }
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Returns the read positions in the connector's own signal topic and in Debezium's.
     pub(crate) fn signal_topics(&self) -> [SignalTopic; 2] {
         let base = &self.progress.position().base;

@@ -6,7 +6,7 @@ use highwater_cdc::snapshot::{RowProgress, SnapshotMode, Step};
 use highwater_connector::SourceOffset;
 
 use super::heartbeat::now_ms;
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::snapshot_reader::{Chunk, Snapshots};
 use super::{Engine, RecordPosition, Stopped};
 use crate::TableName;
@@ -25,7 +25,7 @@ impl highwater_connector::Position for AfterRow {
     }
 }
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Delivers the chunks that are due, and returns true if there were any.
     pub(super) fn join_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_cdc::snapshot::{Pending, Progress, Retry, SnapshotEngine, SnapshotMode};
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, OnDecodeError, hash_of};
 use crate::schema::LayoutVersion;
@@ -17,7 +17,7 @@ use crate::{
 
 /// Delay before retrying after ORA-01466. A table cannot be read as of an SCN within three seconds
 /// after a DDL on it.
-const BEHIND_DDL: Duration = Duration::from_millis(3_500);
+const DELAY_AFTER_DDL: Duration = Duration::from_millis(3_500);
 
 /// The table, version and columns needed to deliver a chunk's rows.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct ChunkLayout {
 pub(super) type Chunk = highwater_cdc::snapshot::Chunk<Scn, ChunkLayout, TableRow>;
 pub(super) type Snapshots = SnapshotEngine<Scn, ChunkLayout, TableRow>;
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Reads the next snapshot chunk if one is wanted, or several chunks if their tables are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
@@ -193,7 +193,7 @@ impl<O: Outlet> Engine<O> {
                 Err(OracleError { remedy, ..given_up(table, rows, error) }.into())
             }
             (Retry::Exhausted(rows), _) => Err(given_up(table, rows, error).into()),
-            (_, TableChanged) => Ok(self.outlet.wait(BEHIND_DDL)?),
+            (_, TableChanged) => Ok(self.outlet.wait(DELAY_AFTER_DDL)?),
             (_, Transient) => self.recover(error),
             _ => Ok(()),
         }

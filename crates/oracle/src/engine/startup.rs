@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use highwater_connector::{SourceOffset, TableDescription};
 
-use super::excluded_columns::Withholding;
+use super::excluded_columns::ColumnRedactor;
 use super::journal_restore::{JournalTopic, Restored, restore};
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::snapshot_reader::Snapshots;
 use super::{BATCH, Engine, EngineSettings, RecordPosition, Stopped};
 use crate::delivery::{Delivery, HeartbeatReason};
@@ -39,7 +39,7 @@ pub struct EngineStart {
     pub last_signal: Option<u64>,
 }
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Opens an engine at the stored offset. Its first records carry the starting position.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ impl<O: Outlet> Engine<O> {
             layouts,
             buffer,
             lobs: LobAssembler::new(settings.lobs),
-            withholding: Withholding::new(settings.columns.clone(), settings.output.quoting),
+            withholding: ColumnRedactor::new(settings.columns.clone(), settings.output.quoting),
             orphans: OrphanWatch::new(settings.orphans, Instant::now()),
             journal,
             snapshots: Snapshots::new(settings.snapshot.clone(), snapshot.0),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use super::output::Outlet;
+use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::OnDecodeError;
 use crate::mining::ora;
@@ -38,7 +38,7 @@ struct Defect {
     remedy: &'static str,
 }
 
-impl<O: Outlet> Engine<O> {
+impl<O: RecordOutput> Engine<O> {
     /// Checks all captured tables. Those that an earlier start has `described` only get a warning, so that
     /// a stored configuration still starts (rule U5).
     pub(super) fn check_tables(&mut self, described: &BTreeSet<TableName>) -> Result<(), Stopped> {

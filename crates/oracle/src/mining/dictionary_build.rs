@@ -6,7 +6,7 @@ use crate::model::row::RedoRow;
 use crate::session::{LogPlace, RedoLog, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, Scn};
 
-use super::logs::inventory::{self, Need};
+use super::logs::inventory::{self, InventoryRequest};
 use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
@@ -29,7 +29,7 @@ pub fn logs_with_dictionary(
         ))
     })?;
     let cursor = Cursor { scn: from, marks: Marks::None };
-    let need = Need { cursor: &cursor, threads, capture, knows_open: true };
+    let need = InventoryRequest { cursor: &cursor, threads, capture, knows_open: true };
     let mut end_before = |log: &RedoLog| {
         let is_before = |older: &&RedoLog| {
             older.thread == log.thread && older.sequence.checked_add(1) == Some(log.sequence)

@@ -24,7 +24,7 @@ use super::settings::MiningSettings;
 use super::start_floor::StartFloor;
 use super::statement_join::StatementJoin;
 use super::step::{StagedStep, Step, StepEnd};
-use super::step_reader::{ReadWith, StepReader};
+use super::step_reader::{StepContext, StepReader};
 use super::table_filter::TableFilter;
 
 /// Maximum number of consecutive retries of a step before the task stops.
@@ -288,7 +288,7 @@ impl Miner {
         open: OpenKeys<'_>,
     ) -> Result<Step, MiningError> {
         let began = Instant::now();
-        let mut reader = StepReader::new(ReadWith {
+        let mut reader = StepReader::new(StepContext {
             objects: &self.objects,
             only_thread: self.only_thread(),
             until: plan.until,

@@ -21,7 +21,7 @@ use super::statement_join::StatementJoin;
 use super::step::{StagedStep, Step, StepEnd};
 
 /// The inputs for reading a step.
-pub(super) struct ReadWith<'a> {
+pub(super) struct StepContext<'a> {
     pub(super) objects: &'a CapturedObjects,
     /// The only thread that may appear in the redo. `None` if any may.
     pub(super) only_thread: Option<RedoThread>,
@@ -76,8 +76,8 @@ struct Reached {
 }
 
 impl<'a> StepReader<'a> {
-    pub(super) fn new(with: ReadWith<'a>) -> Self {
-        let ReadWith { settings, .. } = with;
+    pub(super) fn new(with: StepContext<'a>) -> Self {
+        let StepContext { settings, .. } = with;
         Self {
             objects: with.objects,
             only_thread: with.only_thread,

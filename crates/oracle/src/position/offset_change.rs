@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
+use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
 use super::{Available, FIELDS, Lane, Position, ResumePoint, journaled};
 use crate::RedoThread;
@@ -12,7 +12,7 @@ type Refusal = (String, String);
 
 /// Validates an offset edit against the available redo, and completes it. An edit of the top-level
 /// fields applies to every redo thread.
-pub fn judge(change: &OffsetChange, available: &Available) -> OffsetVerdict {
+pub fn judge(change: &OffsetChange, available: &Available) -> OffsetDecision {
     verdict(change, change.allow_skip, available)
 }
 
@@ -22,10 +22,10 @@ pub(super) fn verdict(
     change: &OffsetChange,
     may_advance: bool,
     available: &Available,
-) -> OffsetVerdict {
+) -> OffsetDecision {
     match checked(change, may_advance, available) {
-        Ok(position) => OffsetVerdict::Accepted(position.map(|position| position.write())),
-        Err((what, remedy)) => OffsetVerdict::Refused { what, remedy },
+        Ok(position) => OffsetDecision::Accepted(position.map(|position| position.write())),
+        Err((what, remedy)) => OffsetDecision::Refused { what, remedy },
     }
 }
 

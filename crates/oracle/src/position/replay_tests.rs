@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 
-use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
+use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
 use super::model::*;
 use super::*;
@@ -92,7 +92,7 @@ fn set(current: &SourceOffset, wanted: SourceOffset, allow_skip: bool) -> Source
         log_starts: BTreeMap::new(),
     };
     match judge(&change, &available) {
-        OffsetVerdict::Accepted(Some(offset)) => stored(&offset),
+        OffsetDecision::Accepted(Some(offset)) => stored(&offset),
         refused => panic!("{refused:?}"),
     }
 }

@@ -23,7 +23,7 @@ impl LastDdl {
 
 /// The decision about a stored layout that differs from the dictionary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum LayoutDecision {
     /// Keep the stored layout. The DDL that explains the difference is still to be mined.
     Keep,
     /// Use the dictionary's layout from now on.
@@ -81,12 +81,12 @@ impl Layouts {
         }
         let is_allowed = rules.allow(&layout.name, &current.key);
         match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
-            Verdict::Keep => Ok(None),
-            Verdict::Adopt => {
+            LayoutDecision::Keep => Ok(None),
+            LayoutDecision::Adopt => {
                 let version = first(versions, layout, key, resume.scn, !is_ahead);
                 Ok(Some(versions.push(version)))
             }
-            Verdict::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),
+            LayoutDecision::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),
         }
     }
 }
@@ -100,14 +100,14 @@ fn verdict(
     is_allowed: bool,
     is_ahead: bool,
     marks: &Marks,
-) -> Verdict {
+) -> LayoutDecision {
     let same_columns = current.columns == layout.columns;
     match (same_columns, is_ahead) {
-        (true, _) if !is_allowed => Verdict::Adopt,
-        (_, true) => Verdict::Keep,
-        (true, false) => Verdict::Adopt,
-        (false, false) if *marks == Marks::None => Verdict::Adopt,
-        (false, false) => Verdict::Mismatch,
+        (true, _) if !is_allowed => LayoutDecision::Adopt,
+        (_, true) => LayoutDecision::Keep,
+        (true, false) => LayoutDecision::Adopt,
+        (false, false) if *marks == Marks::None => LayoutDecision::Adopt,
+        (false, false) => LayoutDecision::Mismatch,
     }
 }
 

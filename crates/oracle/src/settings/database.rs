@@ -64,7 +64,7 @@ impl fmt::Display for Target {
 }
 
 /// JDBC prefixes that are stripped from a connect string.
-const OF_JAVA: [&str; 2] = ["jdbc:oracle:thin:@//", "jdbc:oracle:thin:@"];
+const JDBC_PREFIXES: [&str; 2] = ["jdbc:oracle:thin:@//", "jdbc:oracle:thin:@"];
 
 impl DatabaseSettings {
     /// Reads the `cdc.database.*` keys.
@@ -104,7 +104,7 @@ impl Target {
     /// Fails if it contains credentials, because the string is printed in messages.
     pub(super) fn of_url(config: &Config, key: &str) -> Result<Self, Problem> {
         let url = config.text(key).trim();
-        let plain = OF_JAVA.iter().find_map(|prefix| url.strip_prefix(prefix)).unwrap_or(url);
+        let plain = JDBC_PREFIXES.iter().find_map(|prefix| url.strip_prefix(prefix)).unwrap_or(url);
         let is_descriptor = plain.starts_with('(');
         if !is_descriptor && plain.contains('@') {
             return Err(Problem::new(key, "must not contain a user name; use cdc.database.user"));

@@ -11,7 +11,7 @@ use crate::{ErrorClass, LogPlace, LogQuery, OracleError, Scn, Session, SessionEr
 const DAY_S: i64 = 86_400;
 
 /// Delay before a failed build is retried.
-const AGAIN: Duration = Duration::from_secs(600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// Handle of the build thread. Dropping it stops the thread after any build in progress.
 pub(crate) struct DictionaryBuilder {
@@ -29,7 +29,7 @@ impl DictionaryBuilder {
         let ((told, outcomes), (lives, ended)) = (mpsc::sync_channel(1), mpsc::channel());
         if let Some(builds) = settings.builds.clone() {
             let (queries, sessions) = (settings.queries.clone(), Arc::clone(sessions));
-            let building = Building { builds, queries, sessions, told };
+            let building = BuildLoop { builds, queries, sessions, told };
             let thread = std::thread::Builder::new().name("oracle-build".to_owned());
             thread.spawn(move || building.run(&ended)).map_err(|error| {
                 OracleError::again(format!("cannot start the dictionary build thread: {error}"))
@@ -39,14 +39,14 @@ impl DictionaryBuilder {
     }
 }
 
-struct Building {
+struct BuildLoop {
     builds: BuildSettings,
     queries: QuerySettings,
     sessions: Arc<dyn Sessions>,
     told: SyncSender<Result<(), SessionError>>,
 }
 
-impl Building {
+impl BuildLoop {
     fn run(&self, ended: &Receiver<()>) {
         let (mut pause, mut is_first) = (Duration::ZERO, true);
         while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
@@ -57,7 +57,7 @@ impl Building {
                     if self.told.send(Err(error)).is_err() || is_refused {
                         return;
                     }
-                    pause = AGAIN.min(self.builds.interval);
+                    pause = RETRY_DELAY.min(self.builds.interval);
                 }
             }
         }

@@ -7,14 +7,14 @@ use highwater_connector::{OwnRecord, TaskStore};
 use tokio::runtime::Handle;
 
 use crate::OracleError;
-use crate::engine::output::Outlet;
+use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, JournalTopic, SignalTopic, Stopped};
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 use crate::transaction::journal::record::JournalRecord;
 
 /// Interval between polls of the signal topics.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of signals taken per poll of a topic. The rest wait for the next poll.
 const MOST_SIGNALS: usize = 64;
@@ -41,7 +41,7 @@ impl SideTopics {
     }
 
     /// If a poll is due, gives the engine the new records of both signal topics.
-    pub(crate) fn pass_signals<O: Outlet>(
+    pub(crate) fn pass_signals<O: RecordOutput>(
         &mut self,
         engine: &mut Engine<O>,
     ) -> Result<(), Stopped> {
@@ -66,7 +66,7 @@ impl SideTopics {
             let is_for_connector = key.as_deref() == Some(settings.records.prefix.as_bytes());
             engine.debezium_signal(offset, value.as_deref().filter(|_| is_for_connector));
         }
-        self.next_look = Instant::now() + LOOK_EVERY;
+        self.next_look = Instant::now() + SIGNAL_POLL_INTERVAL;
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::dictionary_builder::DictionaryBuilder;
 use super::side_topics::SideTopics;
-use crate::engine::output::{Closed, Outlet};
+use crate::engine::output::{Closed, RecordOutput};
 use crate::engine::{BATCH, Engine, EngineProgress, EngineStart, Stopped, Turn};
 use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
@@ -52,7 +52,7 @@ impl EngineThread {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let queue = Queue { items: sender, stored: storing, is_stopped: Arc::clone(&is_stopped) };
         let topics = SideTopics::new(store, Arc::clone(&settings));
-        let starting = Starting { settings, sessions, start, topics, opening, gone, said };
+        let starting = ThreadContext { settings, sessions, start, topics, opening, gone, said };
         let name = format!("oracle-{}", starting.settings.records.prefix);
         // The task's span names the connector in every log line.
         let span = tracing::Span::current();
@@ -133,7 +133,7 @@ impl Queue {
     }
 }
 
-impl Outlet for Queue {
+impl RecordOutput for Queue {
     fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed> {
         self.send(records.drain(..).map(SourceItem::Record).collect())
     }
@@ -165,7 +165,7 @@ impl Outlet for Queue {
 }
 
 /// The state with which the engine's thread starts.
-struct Starting {
+struct ThreadContext {
     settings: Arc<Settings>,
     sessions: Arc<dyn Sessions>,
     start: Start,
@@ -175,7 +175,7 @@ struct Starting {
     said: watch::Sender<Option<EngineProgress>>,
 }
 
-impl Starting {
+impl ThreadContext {
     fn run(mut self, queue: Queue) -> Result<(), Stopped> {
         let pause = self.settings.poll_linger.saturating_mul(2).max(SHORTEST_PAUSE);
         let mut pausing = queue.clone();
@@ -200,7 +200,7 @@ impl Starting {
 }
 
 impl Settings {
-    fn open<O: Outlet>(
+    fn open<O: RecordOutput>(
         &self,
         sessions: &dyn Sessions,
         start: Start,

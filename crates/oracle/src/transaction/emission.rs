@@ -1,16 +1,16 @@
 //! Iterates over the changes of a committed transaction that were not undone.
 
-use super::fates::{Fate, Fates};
 use super::meter::Held;
 use super::spill::log::LoggedChanges;
 use super::spill::reader::damaged;
+use super::undo_states::{UndoState, UndoStates};
 use crate::{Change, LobValue, OracleError};
 
 /// Iterator over the changes that were not undone. Dropping it releases their memory and spill
 /// file.
 pub(super) struct SurvivingChanges {
     log: LoggedChanges,
-    fates: Fates,
+    fates: UndoStates,
     /// Number of changes in the log, including undone ones.
     logged: u64,
     /// Index of the next change to read.
@@ -22,7 +22,12 @@ pub(super) struct SurvivingChanges {
 impl SurvivingChanges {
     /// Creates the iterator over a log of `logged` changes. `fates` records which of them were
     /// undone.
-    pub(super) const fn new(log: LoggedChanges, fates: Fates, logged: u64, memory: Held) -> Self {
+    pub(super) const fn new(
+        log: LoggedChanges,
+        fates: UndoStates,
+        logged: u64,
+        memory: Held,
+    ) -> Self {
         Self { log, fates, logged, next: 0, has_failed: false, _memory: memory }
     }
 
@@ -30,7 +35,7 @@ impl SurvivingChanges {
         let (fates, next) = (&self.fates, &mut self.next);
         let change = self.log.next_wanted(|| {
             *next += 1;
-            fates.get(*next - 1) != Fate::Removed
+            fates.get(*next - 1) != UndoState::Removed
         })?;
         if change.is_none() && self.next < self.logged {
             let why = format!("the data ends after {} of {} changes", self.next, self.logged);
@@ -40,7 +45,7 @@ impl SurvivingChanges {
     }
 
     fn fated(&self, mut change: Change) -> Change {
-        if self.fates.get(self.next - 1) == Fate::Downgraded {
+        if self.fates.get(self.next - 1) == UndoState::Downgraded {
             for lob in &mut change.lobs {
                 lob.value = LobValue::Unavailable;
             }

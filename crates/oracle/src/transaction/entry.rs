@@ -7,8 +7,8 @@ use super::emission::SurvivingChanges;
 use super::meter::Held;
 use super::spill::file::{SpillDirectory, SpillError};
 use super::spill::log::{FrameLog, Frames};
-use super::survivors::Survivors;
 use super::undo::{ChangeKey, Undo, UndoCounts};
+use super::undo_resolver::UndoResolver;
 use crate::{Change, ClientSession, Committed, OracleError, RedoPoint, RedoThread, TransactionKey};
 
 /// The START row of a transaction.
@@ -45,7 +45,7 @@ pub struct Entry {
     /// One span per redo thread. There is almost always only one.
     spans: Vec<Span>,
     log: FrameLog,
-    survivors: Survivors,
+    survivors: UndoResolver,
     journaled: Option<Journaled>,
     memory: Held,
 }
@@ -104,7 +104,7 @@ impl Entry {
             last_row_id: String::new(),
             spans: vec![Span { bound: Some(first), last: first }],
             log: FrameLog::default(),
-            survivors: Survivors::default(),
+            survivors: UndoResolver::default(),
             journaled: None,
             memory,
         }

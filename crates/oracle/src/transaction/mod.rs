@@ -5,17 +5,17 @@ mod bounds;
 pub mod buffer;
 mod emission;
 pub mod entry;
-mod fates;
 pub mod journal;
 pub(crate) mod lob;
 mod meter;
 pub mod orphans;
 pub(crate) mod spill;
-mod survivors;
 mod sweep;
 #[cfg(test)]
 mod tests;
 pub mod undo;
+mod undo_resolver;
+mod undo_states;
 
 pub use journal::{load as journal_load, record as journal_record};
 pub use lob::{

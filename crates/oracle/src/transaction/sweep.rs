@@ -6,20 +6,20 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use crate::transaction::fates::{Fate, Fates};
-use crate::transaction::survivors::{Blocks, Mark};
 use crate::transaction::undo::ChangeKey;
+use crate::transaction::undo_resolver::{Blocks, Mark};
+use crate::transaction::undo_states::{UndoState, UndoStates};
 use crate::{OracleError, Verb};
 
 /// Approximate number of downgraded changes handled per pass over the log.
-const SWEPT: u64 = if cfg!(test) { 2 } else { 1 << 16 };
+const CHANGES_PER_PASS: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
 /// Removes the downgraded changes whose row was rolled back.
-pub(super) fn sweep(fates: &mut Fates, log: &impl Blocks) -> Result<(), OracleError> {
+pub(super) fn sweep(fates: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
     if fates.downgraded() == 0 {
         return Ok(());
     }
-    let parts = fates.downgraded() / SWEPT + 1;
+    let parts = fates.downgraded() / CHANGES_PER_PASS + 1;
     for part in 0..parts {
         let mut rows = downgraded_rows(fates, log, |row_id| hash(row_id) % parts == part)?;
         for block in 0..log.blocks() {
@@ -38,11 +38,11 @@ fn hash(row_id: &str) -> u64 {
 }
 
 fn downgraded_rows(
-    fates: &Fates,
+    fates: &UndoStates,
     log: &impl Blocks,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<HashMap<Box<str>, RowHistory>, OracleError> {
-    let is_downgraded = |number| fates.get(number) == Fate::Downgraded;
+    let is_downgraded = |number| fates.get(number) == UndoState::Downgraded;
     let mut rows = HashMap::new();
     for block in (0..log.blocks()).filter(|&block| log.numbers(block).any(is_downgraded)) {
         for mark in log.marks(block)? {
@@ -70,7 +70,7 @@ enum Event {
 }
 
 impl RowHistory {
-    fn pass(&mut self, mark: &Mark, fates: &mut Fates) {
+    fn pass(&mut self, mark: &Mark, fates: &mut UndoStates) {
         match mark {
             Mark::Change(key) => self.0.extend(event(key, fates)),
             Mark::Undo { verb: Verb::Delete, .. } => self.undo_insert(fates),
@@ -81,7 +81,7 @@ impl RowHistory {
 
     /// Removes everything done to the row since its insert. An insert with a placeholder ROWID is
     /// not among the events; it would precede them all, or follow the last delete.
-    fn undo_insert(&mut self, fates: &mut Fates) {
+    fn undo_insert(&mut self, fates: &mut UndoStates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
             fates.remove(*number);
             self.0.pop();
@@ -89,7 +89,7 @@ impl RowHistory {
         self.0.pop_if(|event| *event == Event::Insert);
     }
 
-    fn undo_delete(&mut self, fates: &mut Fates) {
+    fn undo_delete(&mut self, fates: &mut UndoStates) {
         let Some(delete) = self.0.iter().rposition(|event| *event == Event::Delete) else { return };
         for event in self.0.drain(delete..) {
             if let Event::Downgraded(number) = event {
@@ -99,12 +99,12 @@ impl RowHistory {
     }
 }
 
-fn event(key: &ChangeKey, fates: &Fates) -> Option<Event> {
+fn event(key: &ChangeKey, fates: &UndoStates) -> Option<Event> {
     match key.verb {
         Verb::Insert => Some(Event::Insert),
         Verb::Delete => Some(Event::Delete),
         Verb::Update => {
-            let is_downgraded = fates.get(key.number) == Fate::Downgraded;
+            let is_downgraded = fates.get(key.number) == UndoState::Downgraded;
             is_downgraded.then_some(Event::Downgraded(key.number))
         }
     }

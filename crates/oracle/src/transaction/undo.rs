@@ -65,7 +65,7 @@ pub(super) struct ChangeKey {
 
 /// The effect of an undo row on the newest remaining change of its row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum UndoEffect {
     /// The undo reverses this change.
     Takes,
     /// The undo reverses an earlier change and restores the row to before this one, so this change
@@ -87,13 +87,13 @@ impl Undo {
 ///
 /// An UPDATE never undoes an INSERT or a DELETE. Several calls on a large object form one change
 /// with several undos, and the leftover undos would otherwise remove the row itself.
-pub(super) fn verdict(undo: Verb, newest: Verb) -> Verdict {
+pub(super) fn verdict(undo: Verb, newest: Verb) -> UndoEffect {
     if newest.inverse() == undo {
-        Verdict::Takes
+        UndoEffect::Takes
     } else if undo == Verb::Update {
-        Verdict::Surplus
+        UndoEffect::Surplus
     } else {
-        Verdict::Voids
+        UndoEffect::Voids
     }
 }
 
@@ -104,22 +104,22 @@ mod tests {
 
     #[test]
     fn undo_reverses_a_change_with_the_inverse_verb() {
-        assert_eq!(verdict(Verb::Delete, Verb::Insert), Verdict::Takes);
-        assert_eq!(verdict(Verb::Insert, Verb::Delete), Verdict::Takes);
-        assert_eq!(verdict(Verb::Update, Verb::Update), Verdict::Takes);
+        assert_eq!(verdict(Verb::Delete, Verb::Insert), UndoEffect::Takes);
+        assert_eq!(verdict(Verb::Insert, Verb::Delete), UndoEffect::Takes);
+        assert_eq!(verdict(Verb::Update, Verb::Update), UndoEffect::Takes);
     }
 
     #[test]
     fn leftover_update_undo_removes_no_insert_or_delete() {
-        assert_eq!(verdict(Verb::Update, Verb::Insert), Verdict::Surplus);
-        assert_eq!(verdict(Verb::Update, Verb::Delete), Verdict::Surplus);
+        assert_eq!(verdict(Verb::Update, Verb::Insert), UndoEffect::Surplus);
+        assert_eq!(verdict(Verb::Update, Verb::Delete), UndoEffect::Surplus);
     }
 
     #[test]
     fn undo_of_an_insert_or_delete_voids_later_changes_of_the_row() {
-        assert_eq!(verdict(Verb::Delete, Verb::Update), Verdict::Voids);
-        assert_eq!(verdict(Verb::Delete, Verb::Delete), Verdict::Voids);
-        assert_eq!(verdict(Verb::Insert, Verb::Update), Verdict::Voids);
+        assert_eq!(verdict(Verb::Delete, Verb::Update), UndoEffect::Voids);
+        assert_eq!(verdict(Verb::Delete, Verb::Delete), UndoEffect::Voids);
+        assert_eq!(verdict(Verb::Insert, Verb::Update), UndoEffect::Voids);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Translation rules for Confluent's Oracle CDC Source, both self-managed and on Confluent Cloud.
 
-use highwater_connector::Fate;
+use highwater_connector::PropertyOutcome;
 
 use super::rule::Rule::{By, Chosen, Dropped, Form, Manual, Renamed};
 use super::rule::{Rules, Translator, discarded_after, heartbeat};
@@ -82,10 +82,10 @@ const RULES: Rules = &[
     ),
 ];
 
-fn sid(it: &mut Translator<'_>, sid: &str) -> (Fate, String) {
+fn sid(it: &mut Translator<'_>, sid: &str) -> (PropertyOutcome, String) {
     match it.given("oracle.service.name") {
         None => it.mapped("cdc.database.sid", sid),
-        Some(_) => (Fate::Dropped, "the service name is used instead".to_owned()),
+        Some(_) => (PropertyOutcome::Dropped, "the service name is used instead".to_owned()),
     }
 }
 
@@ -96,9 +96,9 @@ fn database<'a>(it: &Translator<'a>) -> &'a str {
 
 /// Translates a table pattern. Without containers, Confluent's names begin with the SID, and
 /// Highwater's with the schema.
-fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (Fate, String) {
+fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (PropertyOutcome, String) {
     if pattern.trim().is_empty() {
-        return (Fate::Dropped, "the value is empty".to_owned());
+        return (PropertyOutcome::Dropped, "the value is empty".to_owned());
     }
     if it.given("oracle.pdb.name").is_some() {
         // The parentheses keep a comma in the pattern from splitting the list.
@@ -110,7 +110,9 @@ fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (Fate, String) {
         Some(head) => {
             it.changed(key, &format!("(?:{})", without(pattern, head)), "without the SID")
         }
-        None => (Fate::Manual, format!("set {key} to match SCHEMA.TABLE, without the SID")),
+        None => {
+            (PropertyOutcome::Manual, format!("set {key} to match SCHEMA.TABLE, without the SID"))
+        }
     }
 }
 
@@ -128,7 +130,7 @@ fn without(pattern: &str, head: &str) -> String {
 
 /// Translates the topic template. Topics keep their names if these begin with a fixed word, which
 /// becomes the prefix.
-fn template(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
+fn template(it: &mut Translator<'_>, template: &str) -> (PropertyOutcome, String) {
     let name = it.given("name").unwrap_or("oracle");
     let ours = template
         .replace("${fullyQualifiedTableName}", "${databaseName}.${schemaName}.${tableName}")
@@ -144,7 +146,7 @@ fn template(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
         None => {
             it.new.set("cdc.topic.prefix", name);
             (
-                Fate::Manual,
+                PropertyOutcome::Manual,
                 "topic names will change, because they must begin with cdc.topic.prefix and a dot"
                     .to_owned(),
             )
@@ -152,7 +154,7 @@ fn template(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
     }
 }
 
-fn start(it: &mut Translator<'_>, from: &str) -> (Fate, String) {
+fn start(it: &mut Translator<'_>, from: &str) -> (PropertyOutcome, String) {
     if from.trim().parse::<u64>().is_ok() {
         it.new.set("cdc.snapshot.mode", "none");
         return it.mapped("cdc.start.scn", from);
@@ -164,7 +166,7 @@ fn start(it: &mut Translator<'_>, from: &str) -> (Fate, String) {
     )
 }
 
-fn large_objects(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
+fn large_objects(it: &mut Translator<'_>, template: &str) -> (PropertyOutcome, String) {
     match template.trim() {
         "" => it.mapped("cdc.lob.mode", "skip"),
         _ => it.changed(
@@ -176,13 +178,13 @@ fn large_objects(it: &mut Translator<'_>, template: &str) -> (Fate, String) {
     }
 }
 
-fn age(it: &mut Translator<'_>, millis: &str) -> (Fate, String) {
+fn age(it: &mut Translator<'_>, millis: &str) -> (PropertyOutcome, String) {
     match it.given("log.mining.transaction.threshold.breached.action") {
         Some(action) if action.eq_ignore_ascii_case("discard") => {
             discarded_after(it, millis.trim().parse().ok())
         }
         _ => (
-            Fate::Dropped,
+            PropertyOutcome::Dropped,
             "this setting only logs a warning; highwater oracle transactions lists old transactions".to_owned(),
         ),
     }

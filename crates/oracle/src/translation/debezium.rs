@@ -1,6 +1,6 @@
 //! Translation rules for Debezium's Oracle connector, releases 1 to 3.
 
-use highwater_connector::{Fate, patterns};
+use highwater_connector::{PropertyOutcome, patterns};
 
 use super::rule::Rule::{By, Chosen, Dropped, Form, Kept, Manual, Renamed};
 use super::rule::{Rules, Translator, discarded_after, heartbeat};
@@ -38,7 +38,7 @@ const FORMAT_RULES: Rules = &[
         "message.key.columns",
         // The checks of supplemental logging know only cdc.key.columns, which takes no patterns.
         By(|it, keys| match key_columns(it, keys) {
-            (Fate::Manual, _) => it.mapped("message.key.columns", keys),
+            (PropertyOutcome::Manual, _) => it.mapped("message.key.columns", keys),
             mapped => mapped,
         }),
     ),
@@ -193,35 +193,40 @@ fn defaults(old: &Properties) -> Vec<(&'static str, &'static str)> {
     defaults
 }
 
-fn url(it: &mut Translator<'_>, url: &str) -> (Fate, String) {
+fn url(it: &mut Translator<'_>, url: &str) -> (PropertyOutcome, String) {
     if url.trim().starts_with("jdbc:oracle:thin:@") || url.starts_with("${") {
         return it.mapped("cdc.database.url", url);
     }
     (
-        Fate::Manual,
+        PropertyOutcome::Manual,
         "set cdc.database.url in the form jdbc:oracle:thin:@…, without credentials".to_owned(),
     )
 }
 
-fn adapter(_: &mut Translator<'_>, adapter: &str) -> (Fate, String) {
+fn adapter(_: &mut Translator<'_>, adapter: &str) -> (PropertyOutcome, String) {
     match adapter.to_lowercase().starts_with("logminer") {
-        true => (Fate::Dropped, "only LogMiner is supported".to_owned()),
+        true => (PropertyOutcome::Dropped, "only LogMiner is supported".to_owned()),
         false => (
-            Fate::Manual,
+            PropertyOutcome::Manual,
             "only LogMiner is supported; grant the user the LogMiner privileges".to_owned(),
         ),
     }
 }
 
 /// Translates the topic prefix, and sets a template without the PDB, as in Debezium's topic names.
-fn prefix(it: &mut Translator<'_>, prefix: &str) -> (Fate, String) {
+fn prefix(it: &mut Translator<'_>, prefix: &str) -> (PropertyOutcome, String) {
     it.new.set("cdc.topic.template", "${prefix}.${schema}.${table}");
     it.mapped("cdc.topic.prefix", prefix)
 }
 
 /// Translates a pattern list and appends it to `key`. Debezium's patterns begin with the schema,
 /// and Highwater's with the PDB.
-fn qualified(it: &mut Translator<'_>, key: &str, list: &str, behind: &str) -> (Fate, String) {
+fn qualified(
+    it: &mut Translator<'_>,
+    key: &str,
+    list: &str,
+    behind: &str,
+) -> (PropertyOutcome, String) {
     let pdb = it.given("database.pdb.name").map_or(String::new(), |_| r"[^.]+\.".to_owned());
     let new =
         patterns(list).into_iter().map(|item| format!("{pdb}(?:{}){behind}", unanchored(&item)));
@@ -246,11 +251,11 @@ fn unanchored(pattern: &str) -> String {
     plain
 }
 
-fn schemas(it: &mut Translator<'_>, list: &str) -> (Fate, String) {
+fn schemas(it: &mut Translator<'_>, list: &str) -> (PropertyOutcome, String) {
     match it.given("table.include.list") {
         None => qualified(it, "cdc.tables.include", list, ANY_TABLE),
         Some(_) => (
-            Fate::Manual,
+            PropertyOutcome::Manual,
             "only cdc.tables.include selects tables; check that it does not match other schemas"
                 .to_owned(),
         ),
@@ -259,32 +264,35 @@ fn schemas(it: &mut Translator<'_>, list: &str) -> (Fate, String) {
 
 /// Translates `message.key.columns`. Debezium accepts patterns there, but `cdc.key.columns` accepts
 /// only names.
-fn key_columns(it: &mut Translator<'_>, keys: &str) -> (Fate, String) {
+fn key_columns(it: &mut Translator<'_>, keys: &str) -> (PropertyOutcome, String) {
     let plain = keys.replace(r"\.", ".").replace(r"\$", "$");
     if plain.contains(['*', '+', '?', '|', '(', '[', '{', '^', '\\']) {
         return (
-            Fate::Manual,
+            PropertyOutcome::Manual,
             "list each table and column in cdc.key.columns, without patterns".to_owned(),
         );
     }
     it.mapped("cdc.key.columns", &plain)
 }
 
-fn retention_hours(it: &mut Translator<'_>, hours: &str) -> (Fate, String) {
+fn retention_hours(it: &mut Translator<'_>, hours: &str) -> (PropertyOutcome, String) {
     discarded_after(
         it,
         hours.trim().parse::<i64>().ok().map(|hours| hours.saturating_mul(3_600_000)),
     )
 }
 
-fn skipped(_: &mut Translator<'_>, operations: &str) -> (Fate, String) {
+fn skipped(_: &mut Translator<'_>, operations: &str) -> (PropertyOutcome, String) {
     match operations.trim() {
-        "none" => (Fate::Dropped, "no operations are skipped".to_owned()),
+        "none" => (PropertyOutcome::Dropped, "no operations are skipped".to_owned()),
         "t" => (
-            Fate::Changed,
+            PropertyOutcome::Changed,
             "TRUNCATE is delivered as op t; on a compacted topic, a TRUNCATE stops the task"
                 .to_owned(),
         ),
-        _ => (Fate::Manual, "all operations are delivered; filter them in the consumer".to_owned()),
+        _ => (
+            PropertyOutcome::Manual,
+            "all operations are delivered; filter them in the consumer".to_owned(),
+        ),
     }
 }

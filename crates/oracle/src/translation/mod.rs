@@ -2,8 +2,8 @@
 //! outcome for each property. An unknown property is listed by name for manual translation.
 //!
 //! ```
-//! use highwater_connector::Fate;
-//! use highwater_oracle::translation::{Terms, translate};
+//! use highwater_connector::PropertyOutcome;
+//! use highwater_oracle::translation::{TranslationOptions, translate};
 //!
 //! let old = [
 //!     ("connector.class", "io.debezium.connector.oracle.OracleConnector"),
@@ -11,9 +11,9 @@
 //!     ("log.mining.strategy", "hybrid"),
 //! ];
 //! let old = old.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-//! let new = translate(&old, &Terms::default())?;
+//! let new = translate(&old, &TranslationOptions::default())?;
 //! assert_eq!(new.config["cdc.database.host"], "db");
-//! assert!(new.with(Fate::Dropped).any(|line| line.key == "log.mining.strategy"));
+//! assert!(new.with(PropertyOutcome::Dropped).any(|line| line.key == "log.mining.strategy"));
 //! # Ok::<(), String>(())
 //! ```
 
@@ -26,7 +26,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{DEBEZIUM_DEFAULTS, Fate, Problem, Translation};
+use highwater_connector::{DEBEZIUM_DEFAULTS, Problem, PropertyOutcome, Translation};
 use serde_json::Value;
 
 use crate::Scn;
@@ -37,7 +37,7 @@ type Properties = BTreeMap<String, String>;
 
 /// Options for a translation, in addition to the old configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Terms {
+pub struct TranslationOptions {
     /// The old connector's offsets, as returned by Kafka Connect's REST API. The new connector
     /// starts from them.
     pub offsets: Option<Value>,
@@ -62,7 +62,7 @@ struct Product {
 }
 
 /// Rules for Kafka Connect's own keys, which apply to both connectors.
-const OF_THE_WORKER: Rules = &[
+const WORKER_RULES: Rules = &[
     ("name", Rule::By(name)),
     ("tasks.max", Rule::Dropped("the connector always runs one task")),
     (
@@ -88,7 +88,7 @@ const OF_THE_WORKER: Rules = &[
 /// # Errors
 /// Fails if the connector class is not supported, or the offsets give no SCN from which no change
 /// is lost.
-pub fn translate(old: &Properties, terms: &Terms) -> Result<Translation, String> {
+pub fn translate(old: &Properties, terms: &TranslationOptions) -> Result<Translation, String> {
     let product = product(old)?;
     let mut all = old.clone();
     all.remove("connector.class");
@@ -107,9 +107,9 @@ pub fn translate(old: &Properties, terms: &Terms) -> Result<Translation, String>
         it.new.set(DEBEZIUM_DEFAULTS, true);
         let note = "oracle, with debezium.defaults=true; the server's converters apply unless the \
              configuration names its own";
-        it.new.tell("connector.class", Fate::Changed, note);
+        it.new.tell("connector.class", PropertyOutcome::Changed, note);
     }
-    let rules = [format_rules, product.rules, OF_THE_WORKER];
+    let rules = [format_rules, product.rules, WORKER_RULES];
     all.iter().for_each(|(key, value)| it.take(&rules, key, value));
     if let Some(offsets) = &terms.offsets {
         take_over(&mut it.new, (product.start)(&all, &takeover::entries(offsets)?)?);
@@ -137,10 +137,10 @@ fn product(old: &Properties) -> Result<&'static Product, String> {
 
 /// Gives the connector a new name. Offsets are stored by name, and the old connector's must not be
 /// read as Highwater's.
-fn name(it: &mut Translator<'_>, value: &str) -> (Fate, String) {
+fn name(it: &mut Translator<'_>, value: &str) -> (PropertyOutcome, String) {
     it.new.set("name", format!("{value}-highwater"));
     (
-        Fate::Changed,
+        PropertyOutcome::Changed,
         "name, with the suffix -highwater; the old offsets remain under the old name".to_owned(),
     )
 }
@@ -152,8 +152,13 @@ fn take_over(new: &mut Translation, start: Scn) {
     if let Some(key) = ["snapshot.mode", "start.from"].into_iter().find(is_start) {
         new.tell(
             key,
-            Fate::Changed,
+            PropertyOutcome::Changed,
             format!("cdc.start.scn={start}, taken from the old offsets, with no snapshot"),
         );
     }
 }
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `TranslationOptions`")]
+pub type Terms = TranslationOptions;

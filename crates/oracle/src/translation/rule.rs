@@ -1,8 +1,8 @@
 //! Translation rules for single properties, and their application.
 
-use highwater_connector::{Fate, Translation};
+use highwater_connector::{PropertyOutcome, Translation};
 
-use super::{Properties, Terms};
+use super::{Properties, TranslationOptions};
 
 /// A list of space-separated property names, each entry with its rule. A name that ends in `*`
 /// matches by prefix. The first match wins.
@@ -24,7 +24,7 @@ pub(super) enum Rule {
     /// The property affects the record format. The text describes Highwater's format.
     Form(&'static str),
     /// A function sets the replacement keys and returns the outcome.
-    By(fn(&mut Translator<'_>, &str) -> (Fate, String)),
+    By(fn(&mut Translator<'_>, &str) -> (PropertyOutcome, String)),
 }
 
 /// A translation in progress.
@@ -32,7 +32,7 @@ pub(super) struct Translator<'a> {
     /// The old configuration, including its relevant defaults.
     pub(super) old: &'a Properties,
     pub(super) new: Translation,
-    pub(super) terms: &'a Terms,
+    pub(super) terms: &'a TranslationOptions,
 }
 
 impl<'a> Translator<'a> {
@@ -43,15 +43,15 @@ impl<'a> Translator<'a> {
         let (fate, note) = match rule.map_or(&unknown, |(_, rule)| rule) {
             Rule::Kept => self.mapped(key, value),
             Rule::Renamed(_) if value.is_empty() => {
-                (Fate::Dropped, "the value is empty".to_owned())
+                (PropertyOutcome::Dropped, "the value is empty".to_owned())
             }
             Rule::Renamed(new) => self.mapped(new, value),
             Rule::Chosen(new, values) => self.chosen(new, values, value),
-            Rule::Dropped(why) => (Fate::Dropped, (*why).to_owned()),
+            Rule::Dropped(why) => (PropertyOutcome::Dropped, (*why).to_owned()),
             Rule::Manual(_) if value.is_empty() || (rule.is_some() && value == "false") => {
-                (Fate::Dropped, "the value is empty or false".to_owned())
+                (PropertyOutcome::Dropped, "the value is empty or false".to_owned())
             }
-            Rule::Manual(task) => (Fate::Manual, (*task).to_owned()),
+            Rule::Manual(task) => (PropertyOutcome::Manual, (*task).to_owned()),
             Rule::Form(ours) => return self.form(key, ours),
             Rule::By(rule) => rule(self, value),
         };
@@ -63,14 +63,19 @@ impl<'a> Translator<'a> {
         self.old.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn mapped(&mut self, key: &str, value: &str) -> (Fate, String) {
+    pub(super) fn mapped(&mut self, key: &str, value: &str) -> (PropertyOutcome, String) {
         self.new.set(key, value);
-        (Fate::Mapped, key.to_owned())
+        (PropertyOutcome::Mapped, key.to_owned())
     }
 
-    pub(super) fn changed(&mut self, key: &str, value: &str, how: &str) -> (Fate, String) {
+    pub(super) fn changed(
+        &mut self,
+        key: &str,
+        value: &str,
+        how: &str,
+    ) -> (PropertyOutcome, String) {
         self.new.set(key, value);
-        (Fate::Changed, format!("{key}: {how}"))
+        (PropertyOutcome::Changed, format!("{key}: {how}"))
     }
 
     pub(super) fn chosen(
@@ -78,23 +83,23 @@ impl<'a> Translator<'a> {
         key: &str,
         values: &[(&str, &str)],
         value: &str,
-    ) -> (Fate, String) {
+    ) -> (PropertyOutcome, String) {
         let is_it = |old: &str| old.eq_ignore_ascii_case(value.trim());
         let Some((_, new)) = values.iter().find(|(olds, _)| olds.split(' ').any(is_it)) else {
-            return (Fate::Manual, format!("this value has no equivalent; see {key}"));
+            return (PropertyOutcome::Manual, format!("this value has no equivalent; see {key}"));
         };
         self.new.set(key, new);
-        (Fate::Mapped, format!("{key}={new}"))
+        (PropertyOutcome::Mapped, format!("{key}={new}"))
     }
 
     /// Reports a change of the record format. It counts as manual work unless accepted, because it
     /// would break unprepared consumers.
     pub(super) fn form(&mut self, key: &str, ours: &str) {
         match self.terms.accepts_forms {
-            true => self.new.tell(key, Fate::Changed, ours),
+            true => self.new.tell(key, PropertyOutcome::Changed, ours),
             false => self.new.tell(
                 key,
-                Fate::Manual,
+                PropertyOutcome::Manual,
                 format!("{ours}; use --accept-forms when consumers are ready"),
             ),
         }
@@ -106,10 +111,10 @@ fn stands_for(name: &str, key: &str) -> bool {
 }
 
 /// Translates `heartbeat.interval.ms` of either connector, where the default 0 disables heartbeats.
-pub(super) fn heartbeat(it: &mut Translator<'_>, value: &str) -> (Fate, String) {
+pub(super) fn heartbeat(it: &mut Translator<'_>, value: &str) -> (PropertyOutcome, String) {
     match value.trim() {
         "0" => (
-            Fate::Dropped,
+            PropertyOutcome::Dropped,
             "heartbeats stay enabled, because they advance the position while the database is idle"
                 .to_owned(),
         ),
@@ -118,10 +123,15 @@ pub(super) fn heartbeat(it: &mut Translator<'_>, value: &str) -> (Fate, String) 
 }
 
 /// Translates the age above which a transaction is discarded. A value below 1 means no limit.
-pub(super) fn discarded_after(it: &mut Translator<'_>, millis: Option<i64>) -> (Fate, String) {
+pub(super) fn discarded_after(
+    it: &mut Translator<'_>,
+    millis: Option<i64>,
+) -> (PropertyOutcome, String) {
     match millis {
-        None => (Fate::Manual, "is not a number; see cdc.transaction.max.age.ms".to_owned()),
-        Some(..=0) => (Fate::Dropped, "transaction age is not limited".to_owned()),
+        None => {
+            (PropertyOutcome::Manual, "is not a number; see cdc.transaction.max.age.ms".to_owned())
+        }
+        Some(..=0) => (PropertyOutcome::Dropped, "transaction age is not limited".to_owned()),
         Some(millis) => {
             it.new.set("cdc.transaction.max.age.action", "discard");
             let how = "an older transaction is discarded, and the task stops if that transaction commits \

@@ -23,7 +23,10 @@ fn confluent() -> Value {
 
 fn tried(mut old: Value, more: Value, offsets: Option<Value>) -> Result<Translation, String> {
     old.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    translate(&serde_json::from_value(old).unwrap(), &Terms { offsets, accepts_forms: true })
+    translate(
+        &serde_json::from_value(old).unwrap(),
+        &TranslationOptions { offsets, accepts_forms: true },
+    )
 }
 
 fn translated(old: Value, more: Value) -> Translation {
@@ -46,7 +49,7 @@ fn captured<const N: usize>(new: &Translation, names: [&str; N]) -> [bool; N] {
     })
 }
 
-fn keys(new: &Translation, fate: Fate) -> Vec<&str> {
+fn keys(new: &Translation, fate: PropertyOutcome) -> Vec<&str> {
     new.with(fate).map(|line| &*line.key).collect()
 }
 
@@ -57,7 +60,7 @@ fn each_property_is_reported_once_and_the_result_is_valid() {
         for key in old.as_object().unwrap().keys() {
             assert_eq!(new.report.iter().filter(|line| line.key == *key).count(), 1, "{key}");
         }
-        assert_eq!(keys(&new, Fate::Manual), [""; 0]);
+        assert_eq!(keys(&new, PropertyOutcome::Manual), [""; 0]);
         assert_eq!(settings(&new).database.password, "hush");
         assert!(new.report.iter().all(|line| !line.note.contains("hush")));
     }
@@ -104,7 +107,10 @@ fn confluents_patterns_lose_the_sid_and_its_topics_keep_their_names() {
     assert!(!settings(&new).records.has_tombstones);
     let odd = json!({ "table.inclusion.regex": r".*\.HR\..*", "table.topic.name.template": "${tableName}" });
     let new = translated(confluent(), odd);
-    assert_eq!(keys(&new, Fate::Manual), ["table.inclusion.regex", "table.topic.name.template"]);
+    assert_eq!(
+        keys(&new, PropertyOutcome::Manual),
+        ["table.inclusion.regex", "table.topic.name.template"]
+    );
 }
 
 #[test]
@@ -120,15 +126,17 @@ fn untranslatable_properties_are_reported_as_manual() {
         ("transforms", "unwrap"),
     ] {
         let new = translated(debezium(), json!({ key: value }));
-        assert_eq!(keys(&new, Fate::Manual), [key]);
+        assert_eq!(keys(&new, PropertyOutcome::Manual), [key]);
         assert!(new.config.values().all(|it| it != value), "{key}");
     }
 }
 
 #[test]
 fn record_format_change_must_be_accepted() {
-    let new = translate(&serde_json::from_value(confluent()).unwrap(), &Terms::default()).unwrap();
-    assert_eq!(keys(&new, Fate::Manual), ["connector.class"]);
+    let new =
+        translate(&serde_json::from_value(confluent()).unwrap(), &TranslationOptions::default())
+            .unwrap();
+    assert_eq!(keys(&new, PropertyOutcome::Manual), ["connector.class"]);
     assert!(!translated(debezium(), json!({})).config.contains_key(DEBEZIUM_DEFAULTS));
 }
 
@@ -152,15 +160,15 @@ fn debeziums_formats_are_carried_over() {
     ];
     let mut old: Properties = serde_json::from_value(debezium()).unwrap();
     old.extend(kept.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let new = translate(&old, &Terms::default()).unwrap();
-    assert_eq!((keys(&new, Fate::Manual), refused(&new)), (vec![], vec![]));
+    let new = translate(&old, &TranslationOptions::default()).unwrap();
+    assert_eq!((keys(&new, PropertyOutcome::Manual), refused(&new)), (vec![], vec![]));
     for (key, value) in kept.into_iter().chain([(DEBEZIUM_DEFAULTS, "true")]) {
         assert_eq!(new.config[key], value);
     }
     let users = "log.mining.username.include.list";
     old.extend([(users, "A"), ("time.precision.mode", "x")].map(|(a, b)| (a.into(), b.into())));
-    let new = translate(&old, &Terms::default()).unwrap();
-    assert_eq!(keys(&new, Fate::Manual), [users]);
+    let new = translate(&old, &TranslationOptions::default()).unwrap();
+    assert_eq!(keys(&new, PropertyOutcome::Manual), [users]);
     assert_eq!(refused(&new)[0].key, "time.precision.mode");
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the connector as the worker drives it, against a simulated database.
 
 mod debezium;
-mod orders;
+mod operator_actions;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConnectorError, Generation, OffsetChange, OffsetVerdict, OwnRecord, Retry,
+    Config, ConnectorError, Generation, OffsetChange, OffsetDecision, OwnRecord, Retry,
     SourceConnector, SourceItem, SourceOffset, SourceRecord, SourceTask, Start, TaskStore,
 };
 use highwater_oracle::settings::{DatabaseSettings, QuerySettings};
@@ -298,8 +298,8 @@ async fn offset_can_only_be_moved_to_available_redo() {
         bench.connector.check_offset_change(&bench.config, &change).await.unwrap()
     };
     let now = current.number("resume_scn").unwrap().unsigned_abs();
-    assert!(matches!(verdict(now).await, OffsetVerdict::Accepted(Some(_))));
-    let OffsetVerdict::Refused { what, .. } = verdict(1).await else { panic!("it was accepted") };
+    assert!(matches!(verdict(now).await, OffsetDecision::Accepted(Some(_))));
+    let OffsetDecision::Refused { what, .. } = verdict(1).await else { panic!("it was accepted") };
     assert!(what.contains("SCN"), "{what}");
 }
 

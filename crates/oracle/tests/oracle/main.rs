@@ -4,7 +4,7 @@
 
 mod conformance;
 mod connector;
+mod reference_parser;
 mod replay;
 mod round_trip;
 mod sql_redo;
-mod two_readers;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, Statement};
 
-use crate::client::replication_connection::{PINNED, PREPARE, silent, until_shutdown};
+use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
 use crate::error::{code, from_query, unreadable};
 
 /// An ordinary connection to the database.
@@ -38,7 +38,7 @@ impl Drop for Catalog {
 }
 
 /// Oldest supported server version. It added partitioned tables in publications, and `wal_status`.
-const OLDEST: i32 = 130_000;
+const MIN_SERVER_VERSION: i32 = 130_000;
 
 type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 
@@ -61,7 +61,7 @@ impl Catalog {
                           current_setting('server_encoding') = 'SQL_ASCII'";
         let row = catalog.one("reading the version", sql, &[]).await?;
         (catalog.version, catalog.is_raw) = (row.get(0), row.get(1));
-        if catalog.version < OLDEST {
+        if catalog.version < MIN_SERVER_VERSION {
             return Err(ConnectorError::stop(
                 code::VERSION,
                 ErrorKind::Source,
@@ -171,7 +171,7 @@ impl Catalog {
 fn options() -> Vec<(&'static str, &'static str)> {
     // With `row_security` off the server raises an error instead of hiding rows.
     let own = [("lock_timeout", "10000"), ("row_security", "off"), ("jit", "off")];
-    PINNED.into_iter().chain(own).collect()
+    SESSION_SETTINGS.into_iter().chain(own).collect()
 }
 
 /// Whether policies may hide rows of table `c` from the current user. All rows are visible if one permissive

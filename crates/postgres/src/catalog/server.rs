@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::Catalog;
 use crate::checks::preflight::role::Role;
-use crate::checks::preflight::{Capacity, Room};
-use crate::checks::retained_wal::Holding;
+use crate::checks::preflight::{Capacity, WalSenders};
+use crate::checks::retained_wal::WalRetention;
 use crate::checks::start_decision::Slot;
 use crate::error::unreadable;
 use crate::lsn::Lsn;
@@ -64,11 +64,11 @@ impl Catalog {
     }
 
     /// Returns the maximum and the current number of WAL senders.
-    pub(crate) async fn room(&self) -> Result<Room, ConnectorError> {
+    pub(crate) async fn room(&self) -> Result<WalSenders, ConnectorError> {
         let sql = "SELECT current_setting('max_wal_senders')::int8,
                           (SELECT count(*) FROM pg_stat_get_wal_senders())";
         let row = self.one("counting WAL senders", sql, &[]).await?;
-        Ok(Room { senders: row.get(0), senders_used: row.get(1) })
+        Ok(WalSenders { senders: row.get(0), senders_used: row.get(1) })
     }
 
     /// Returns the replication slot `name`, if it exists.
@@ -95,10 +95,10 @@ impl Catalog {
     }
 
     /// Returns the WAL retention and lag of a replication slot, if it exists.
-    pub(crate) async fn holding(&self, name: &str) -> Result<Option<Holding>, ConnectorError> {
-        let rows = self.rows("reading the slot's WAL retention", HOLDING, &[&name]).await?;
+    pub(crate) async fn holding(&self, name: &str) -> Result<Option<WalRetention>, ConnectorError> {
+        let rows = self.rows("reading the slot's WAL retention", WAL_RETENTION, &[&name]).await?;
         let bytes = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
-        Ok(rows.first().map(|row| Holding {
+        Ok(rows.first().map(|row| WalRetention {
             wal_status: row.get(0),
             restart_lsn: lsn(row.get(1)),
             held: bytes(row.get(2)),
@@ -180,7 +180,7 @@ impl Catalog {
 /// Query for a slot's WAL retention. `max_slot_wal_keep_size` is in megabytes, and -1 means
 /// unlimited. Slots of other plugins or databases are excluded, so that no remedy suggests dropping
 /// them.
-const HOLDING: &str = "
+const WAL_RETENTION: &str = "
     SELECT s.wal_status, s.restart_lsn::text, (w.lsn - s.restart_lsn)::int8,
            (w.lsn - s.confirmed_flush_lsn)::int8,
            (SELECT nullif(setting::int8, -1) * 1048576 FROM pg_settings

@@ -1,6 +1,6 @@
 //! Decides whether an operator may change a stored offset (rule P8).
 
-use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
+use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
 use super::start_decision::{Server, Slot, same_history, usable};
 use crate::error::begin_again;
@@ -9,7 +9,7 @@ use crate::offset::debezium::{self, is_debeziums};
 use crate::offset::{self, State, StoredOffset};
 
 /// The cause and the remedy of a rejected edit.
-type Refusal = (String, String);
+type EditRejection = (String, String);
 
 /// Validates an offset edit against the server and the slot, without changing either. The next
 /// start requests the new position, and the slot advances once the first offset after it is stored.
@@ -18,10 +18,10 @@ pub(crate) fn judge(
     slot_name: &str,
     slot: Option<&Slot>,
     server: &Server,
-) -> OffsetVerdict {
+) -> OffsetDecision {
     match checked(change, slot_name, slot, server) {
-        Ok(offset) => OffsetVerdict::Accepted(offset.map(|offset| offset.write())),
-        Err((what, remedy)) => OffsetVerdict::Refused { what, remedy },
+        Ok(offset) => OffsetDecision::Accepted(offset.map(|offset| offset.write())),
+        Err((what, remedy)) => OffsetDecision::Refused { what, remedy },
     }
 }
 
@@ -30,7 +30,7 @@ fn checked(
     slot_name: &str,
     slot: Option<&Slot>,
     server: &Server,
-) -> Result<Option<StoredOffset>, Refusal> {
+) -> Result<Option<StoredOffset>, EditRejection> {
     let Some(wanted) = &change.wanted else { return Ok(None) };
     known_fields(wanted, change.current.as_ref())?;
     let wanted = StoredOffset::read(wanted).map_err(|error| {
@@ -60,7 +60,10 @@ fn checked(
 
 /// Rejects unknown fields. With a misspelled field, the edit would succeed without moving the
 /// position.
-fn known_fields(wanted: &SourceOffset, current: Option<&SourceOffset>) -> Result<(), Refusal> {
+fn known_fields(
+    wanted: &SourceOffset,
+    current: Option<&SourceOffset>,
+) -> Result<(), EditRejection> {
     let known =
         if is_debeziums(wanted) { debezium::fields(wanted) } else { offset::FIELDS.to_vec() };
     match wanted.stray_field(&known, current) {
@@ -74,7 +77,7 @@ fn known_fields(wanted: &SourceOffset, current: Option<&SourceOffset>) -> Result
 fn settled(
     mut wanted: StoredOffset,
     current: Option<&StoredOffset>,
-) -> Result<StoredOffset, Refusal> {
+) -> Result<StoredOffset, EditRejection> {
     let only = |what: &str| (what.to_owned(), "specify only lsn=X/X".to_owned());
     let unfinished = current
         .is_some_and(|current| matches!(current.state, State::Snapshot | State::SnapshotOnly));
@@ -115,7 +118,7 @@ fn settled(
     Ok(wanted)
 }
 
-fn within(lsn: Lsn, slot_name: &str, slot: &Slot, server: &Server) -> Result<(), Refusal> {
+fn within(lsn: Lsn, slot_name: &str, slot: &Slot, server: &Server) -> Result<(), EditRejection> {
     if lsn > server.wal_end {
         return Err((
             format!("{lsn} is after the end of the server's WAL at {}", server.wal_end),
@@ -140,7 +143,7 @@ fn forward(
     current: Option<&StoredOffset>,
     slot: &Slot,
     allow_skip: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), EditRejection> {
     let from = current.map(|current| current.lsn).or(slot.confirmed_flush).unwrap_or_default();
     if lsn <= from || allow_skip {
         return Ok(());
@@ -195,8 +198,8 @@ mod tests {
             allow_skip,
         };
         match judge(&change, "s", Some(&slot()), &server()) {
-            OffsetVerdict::Accepted(offset) => Ok(offset.unwrap()),
-            OffsetVerdict::Refused { what, .. } => Err(what),
+            OffsetDecision::Accepted(offset) => Ok(offset.unwrap()),
+            OffsetDecision::Refused { what, .. } => Err(what),
         }
     }
 
@@ -270,7 +273,7 @@ mod tests {
     #[test]
     fn removing_is_always_accepted() {
         let change = OffsetChange { current: None, wanted: None, allow_skip: false };
-        assert_eq!(judge(&change, "s", None, &server()), OffsetVerdict::Accepted(None));
+        assert_eq!(judge(&change, "s", None, &server()), OffsetDecision::Accepted(None));
     }
 
     #[test]
@@ -278,6 +281,6 @@ mod tests {
         let wanted = Some(serde_json::from_str(r#"{"lsn":"0/600"}"#).unwrap());
         let change = OffsetChange { current: None, wanted, allow_skip: true };
         let verdict = judge(&change, "s", None, &server());
-        assert!(matches!(verdict, OffsetVerdict::Refused { .. }));
+        assert!(matches!(verdict, OffsetDecision::Refused { .. }));
     }
 }

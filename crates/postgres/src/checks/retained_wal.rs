@@ -8,7 +8,7 @@ use crate::lsn::Lsn;
 
 /// The WAL retention and lag of a replication slot, as the server reports them.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Holding {
+pub(crate) struct WalRetention {
     /// `reserved`, `extended`, `unreserved` or `lost`.
     pub(crate) wal_status: Option<String>,
     /// The oldest LSN that the slot retains.
@@ -28,7 +28,7 @@ pub(crate) struct Holding {
 
 /// A slot's name and server, for messages.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct SlotLocation<'a> {
     /// Name of the slot.
     pub(crate) slot: &'a str,
     /// The server's host name.
@@ -37,14 +37,14 @@ pub(crate) struct Place<'a> {
     pub(crate) port: u16,
 }
 
-impl std::fmt::Display for Place<'_> {
+impl std::fmt::Display for SlotLocation<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { slot, host, port } = self;
         write!(f, "slot {slot} at {host}:{port}")
     }
 }
 
-impl Holding {
+impl WalRetention {
     fn is_lost(&self) -> bool {
         self.wal_status.as_deref() == Some("lost") || self.invalidation.is_some()
     }
@@ -59,7 +59,12 @@ impl Holding {
 
     /// Returns the retention report for operators. `above_since` is the number of seconds that the
     /// slot has been above the warning threshold, if known.
-    pub(crate) fn hold(&self, place: Place<'_>, warn: u64, above_since: Option<u64>) -> Hold {
+    pub(crate) fn hold(
+        &self,
+        place: SlotLocation<'_>,
+        warn: u64,
+        above_since: Option<u64>,
+    ) -> Hold {
         let pressing = self.presses(warn);
         Hold {
             says: self.says(place, above_since.filter(|_| pressing)),
@@ -70,7 +75,7 @@ impl Holding {
         }
     }
 
-    fn says(&self, place: Place<'_>, above_since: Option<u64>) -> String {
+    fn says(&self, place: SlotLocation<'_>, above_since: Option<u64>) -> String {
         if self.is_lost() {
             let (cause, prevention) = invalidation(self.invalidation.as_deref());
             return format!("{place} was invalidated: {cause}; to prevent this, {prevention}");
@@ -89,7 +94,7 @@ impl Holding {
         format!("{place} retains {held} of WAL{from}, {limit}{since}")
     }
 
-    fn remedy(&self, place: Place<'_>) -> String {
+    fn remedy(&self, place: SlotLocation<'_>) -> String {
         if self.is_lost() {
             return crate::error::begin_again(Some(place.slot));
         }
@@ -155,16 +160,16 @@ pub(crate) fn grouped(number: u64) -> String {
 mod tests {
     use super::*;
 
-    const PLACE: Place<'_> = Place { slot: "shop", host: "db", port: 5432 };
+    const PLACE: SlotLocation<'_> = SlotLocation { slot: "shop", host: "db", port: 5432 };
     const GB: u64 = 1_000_000_000;
 
-    fn holding(held: u64, limit: Option<u64>) -> Holding {
-        Holding {
+    fn holding(held: u64, limit: Option<u64>) -> WalRetention {
+        WalRetention {
             wal_status: Some("reserved".to_owned()),
             restart_lsn: Some(Lsn(0x16B_3748)),
             held: Some(held),
             limit,
-            ..Holding::default()
+            ..WalRetention::default()
         }
     }
 
@@ -188,7 +193,7 @@ mod tests {
         assert!(holding(6, Some(10)).presses(GB));
         assert!(!holding(5, Some(10)).presses(GB));
         for status in ["unreserved", "lost"] {
-            let holding = Holding { wal_status: Some(status.to_owned()), ..holding(0, None) };
+            let holding = WalRetention { wal_status: Some(status.to_owned()), ..holding(0, None) };
             assert!(holding.presses(GB), "{status}");
         }
     }

@@ -2,7 +2,7 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
-use super::timeline::{Descent, Switch, descent};
+use super::timeline::{TimelineAncestry, TimelineSwitch, descent};
 use crate::error::{begin_again, code};
 use crate::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
@@ -21,7 +21,7 @@ pub(crate) struct Server {
     /// The database of the connection.
     pub(crate) database: String,
     /// The timeline switches that led to the current timeline.
-    pub(crate) history: Vec<Switch>,
+    pub(crate) history: Vec<TimelineSwitch>,
 }
 
 /// A replication slot.
@@ -71,7 +71,7 @@ pub(crate) fn invalidation(reason: Option<&str>) -> (String, &'static str) {
 
 /// The inputs of [`decide`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Situation<'a> {
+pub(crate) struct StartInputs<'a> {
     /// Name of the configured slot.
     pub(crate) slot_name: &'a str,
     /// The stored offset, if there is one.
@@ -100,7 +100,7 @@ pub(crate) enum Action {
 ///
 /// # Errors
 /// When no start is safe. The error has the positions and the remedy.
-pub(crate) fn decide(situation: &Situation<'_>) -> Result<Action, ConnectorError> {
+pub(crate) fn decide(situation: &StartInputs<'_>) -> Result<Action, ConnectorError> {
     match (situation.stored, situation.slot) {
         (None, None) => Ok(Action::Begin),
         (None, Some(slot)) => adopt(situation, slot),
@@ -118,7 +118,7 @@ pub(crate) fn decide(situation: &Situation<'_>) -> Result<Action, ConnectorError
 ///
 /// # Errors
 /// When a new slot would not resolve the problem.
-pub(crate) fn decide_or_replace(situation: &Situation<'_>) -> Result<Action, ConnectorError> {
+pub(crate) fn decide_or_replace(situation: &StartInputs<'_>) -> Result<Action, ConnectorError> {
     const REPLACEABLE: [&str; 4] = [code::SLOT_LOST, code::TIMELINE, code::AHEAD, code::BEHIND];
     let error = match decide(situation) {
         Err(error) => error,
@@ -142,7 +142,7 @@ pub(crate) fn decide_or_replace(situation: &Situation<'_>) -> Result<Action, Con
 /// Decides after a stored intent. The slot may or may not have been created, but nothing was read
 /// from it.
 fn intent(
-    situation: &Situation<'_>,
+    situation: &StartInputs<'_>,
     stored: &StoredOffset,
     slot: Option<&Slot>,
 ) -> Result<Action, ConnectorError> {
@@ -163,7 +163,7 @@ fn intent(
     }
 }
 
-fn adopt(situation: &Situation<'_>, slot: &Slot) -> Result<Action, ConnectorError> {
+fn adopt(situation: &StartInputs<'_>, slot: &Slot) -> Result<Action, ConnectorError> {
     let name = situation.slot_name;
     match situation.adopt {
         Adopt::Resnapshot => {
@@ -254,7 +254,7 @@ pub(crate) fn usable(name: &str, slot: &Slot, server: &Server) -> Result<(), Con
     Ok(())
 }
 
-fn missing(situation: &Situation<'_>, stored: &StoredOffset) -> ConnectorError {
+fn missing(situation: &StartInputs<'_>, stored: &StoredOffset) -> ConnectorError {
     let (name, server) = (situation.slot_name, situation.server);
     let elsewhere = stored.system_id.as_ref().is_some_and(|id| *id != server.system_id);
     let promoted = match stored.timeline {
@@ -283,7 +283,7 @@ fn missing(situation: &Situation<'_>, stored: &StoredOffset) -> ConnectorError {
 fn resume(
     stored: &StoredOffset,
     slot: &Slot,
-    situation: &Situation<'_>,
+    situation: &StartInputs<'_>,
 ) -> Result<Action, ConnectorError> {
     let server = situation.server;
     same_history(stored, slot, server)?;
@@ -349,11 +349,11 @@ pub(crate) fn same_history(
     let Some(timeline) = stored.timeline else { return Ok(()) };
     let furthest = stored.partial.map_or(stored.lsn, |partial| partial.commit_lsn.max(stored.lsn));
     let why = match descent(timeline, furthest, server.timeline, &server.history) {
-        Descent::Same => return Ok(()),
+        TimelineAncestry::Same => return Ok(()),
         // A standby's own slot exists nowhere else, so the position was read across this switch.
-        Descent::ForkedAt(_) if stored.is_standby && !slot.is_synced => return Ok(()),
-        Descent::ForkedAt(at) => format!("left timeline {timeline} at {at}"),
-        Descent::Stranger => format!("was never on timeline {timeline}"),
+        TimelineAncestry::ForkedAt(_) if stored.is_standby && !slot.is_synced => return Ok(()),
+        TimelineAncestry::ForkedAt(at) => format!("left timeline {timeline} at {at}"),
+        TimelineAncestry::Stranger => format!("was never on timeline {timeline}"),
     };
     Err(refusal(
         code::TIMELINE,

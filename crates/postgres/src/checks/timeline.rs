@@ -4,7 +4,7 @@ use crate::lsn::Lsn;
 
 /// A timeline switch: one line of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Switch {
+pub(crate) struct TimelineSwitch {
     /// The timeline that ended.
     pub(crate) timeline: u32,
     /// The LSN of the switch.
@@ -13,18 +13,21 @@ pub(crate) struct Switch {
 
 /// Parses a timeline history file. Each line has a timeline, an LSN and a reason; other lines are
 /// ignored as comments.
-pub(crate) fn parse(file: &str) -> Vec<Switch> {
+pub(crate) fn parse(file: &str) -> Vec<TimelineSwitch> {
     file.lines().filter_map(switch).collect()
 }
 
-fn switch(line: &str) -> Option<Switch> {
+fn switch(line: &str) -> Option<TimelineSwitch> {
     let mut fields = line.split_whitespace();
-    Some(Switch { timeline: fields.next()?.parse().ok()?, at: fields.next()?.parse().ok()? })
+    Some(TimelineSwitch {
+        timeline: fields.next()?.parse().ok()?,
+        at: fields.next()?.parse().ok()?,
+    })
 }
 
 /// The relation of a position on a timeline to a server's history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Descent {
+pub(crate) enum TimelineAncestry {
     /// The position is part of the history.
     Same,
     /// The server left that timeline before the position.
@@ -34,14 +37,19 @@ pub(crate) enum Descent {
 }
 
 /// Compares a position on `timeline` with a server on `current` that has this history.
-pub(crate) fn descent(timeline: u32, position: Lsn, current: u32, history: &[Switch]) -> Descent {
+pub(crate) fn descent(
+    timeline: u32,
+    position: Lsn,
+    current: u32,
+    history: &[TimelineSwitch],
+) -> TimelineAncestry {
     if timeline == current {
-        return Descent::Same;
+        return TimelineAncestry::Same;
     }
     match history.iter().find(|switch| switch.timeline == timeline) {
-        Some(switch) if position <= switch.at => Descent::Same,
-        Some(switch) => Descent::ForkedAt(switch.at),
-        None => Descent::Stranger,
+        Some(switch) if position <= switch.at => TimelineAncestry::Same,
+        Some(switch) => TimelineAncestry::ForkedAt(switch.at),
+        None => TimelineAncestry::Stranger,
     }
 }
 
@@ -52,16 +60,19 @@ mod tests {
     #[test]
     fn a_history_file_is_read() {
         let file = "1\t0/3000060\tno recovery target specified\n\n# note\n2\t0/5000000\tbefore x\n";
-        let at = |timeline, at| Switch { timeline, at: Lsn(at) };
+        let at = |timeline, at| TimelineSwitch { timeline, at: Lsn(at) };
         assert_eq!(parse(file), [at(1, 0x300_0060), at(2, 0x500_0000)]);
     }
 
     #[test]
     fn a_position_belongs_to_the_history_up_to_the_switch() {
-        let history = [Switch { timeline: 1, at: Lsn(100) }, Switch { timeline: 2, at: Lsn(200) }];
-        assert_eq!(descent(3, Lsn(900), 3, &history), Descent::Same);
-        assert_eq!(descent(1, Lsn(100), 3, &history), Descent::Same);
-        assert_eq!(descent(1, Lsn(101), 3, &history), Descent::ForkedAt(Lsn(100)));
-        assert_eq!(descent(4, Lsn(1), 3, &history), Descent::Stranger);
+        let history = [
+            TimelineSwitch { timeline: 1, at: Lsn(100) },
+            TimelineSwitch { timeline: 2, at: Lsn(200) },
+        ];
+        assert_eq!(descent(3, Lsn(900), 3, &history), TimelineAncestry::Same);
+        assert_eq!(descent(1, Lsn(100), 3, &history), TimelineAncestry::Same);
+        assert_eq!(descent(1, Lsn(101), 3, &history), TimelineAncestry::ForkedAt(Lsn(100)));
+        assert_eq!(descent(4, Lsn(1), 3, &history), TimelineAncestry::Stranger);
     }
 }

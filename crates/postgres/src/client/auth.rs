@@ -15,7 +15,7 @@ use crate::error::{LOGIN_REMEDY, code, unreadable};
 
 /// The limit on SCRAM iterations, which the server chooses and the client computes.
 /// `scram_iterations` defaults to 4,096, but could be two billion, which would take an hour.
-const MOST_ITERATIONS: u64 = 1_000_000;
+const MAX_SCRAM_ITERATIONS: u64 = 1_000_000;
 
 /// The state of an authentication exchange.
 pub(crate) struct Authentication<'a> {
@@ -112,8 +112,8 @@ impl<'a> Authentication<'a> {
              was not started",
             )
         })?;
-        if iterations(message).is_some_and(|asked| asked > MOST_ITERATIONS) {
-            let most = MOST_ITERATIONS;
+        if iterations(message).is_some_and(|asked| asked > MAX_SCRAM_ITERATIONS) {
+            let most = MAX_SCRAM_ITERATIONS;
             return Err(refused(&format!(
                 "the server requested more than {most} SCRAM iterations"
             )));

@@ -7,7 +7,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 const PREFIX: usize = 16 * 1024;
 
 /// The free buffer space, in bytes, below which more is reserved.
-const LEAST: usize = 16 * 1024;
+const MIN_FREE_BYTES: usize = 16 * 1024;
 
 /// One message from the server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ impl FrameBuffer {
     /// Returns the buffer to read into. If it is nearly full, `room` bytes are reserved, so that
     /// many small reads share one allocation.
     pub(crate) fn space(&mut self, room: usize) -> &mut BytesMut {
-        if self.bytes.capacity() - self.bytes.len() < room.min(LEAST) {
+        if self.bytes.capacity() - self.bytes.len() < room.min(MIN_FREE_BYTES) {
             self.bytes.reserve(room);
         }
         &mut self.bytes

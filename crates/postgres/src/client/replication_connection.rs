@@ -19,7 +19,7 @@ use crate::error::{ServerError, connection, sqlstate, unreadable};
 
 /// Session settings of every connection. They make the snapshot and the stream format values
 /// identically, regardless of server, database or role settings.
-pub(crate) const PINNED: [(&str, &str); 13] = [
+pub(crate) const SESSION_SETTINGS: [(&str, &str); 13] = [
     ("DateStyle", "ISO"),
     ("IntervalStyle", "postgres"),
     ("TimeZone", "UTC"),
@@ -126,7 +126,7 @@ impl Session {
             ("client_encoding", "UTF8"),
         ];
         let mut out = BytesMut::new();
-        frontend::startup_message(parameters.into_iter().chain(PINNED), &mut out)
+        frontend::startup_message(parameters.into_iter().chain(SESSION_SETTINGS), &mut out)
             .map_err(|error| connection(format!("cannot encode the startup message: {error}")))?;
         session.send(&out).await?;
         Ok(session)

@@ -4,8 +4,8 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severit
 
 use crate::catalog::Catalog;
 use crate::checks::preflight::plan::Plan;
-use crate::checks::preflight::{self, Room, role};
-use crate::checks::retained_wal::Holding;
+use crate::checks::preflight::{self, WalSenders, role};
+use crate::checks::retained_wal::WalRetention;
 use crate::checks::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::error::code;
 use crate::settings::{Adopt, Settings, SnapshotMode};
@@ -104,7 +104,7 @@ fn of_slot(name: &str, stored: bool, slot: Option<&Slot>) -> Option<Finding> {
     }
 }
 
-fn of_room(room: &Room, slot: Option<&Slot>) -> Option<Finding> {
+fn of_room(room: &WalSenders, slot: Option<&Slot>) -> Option<Finding> {
     let is_read = slot.is_some_and(|slot| slot.active_pid.is_some());
     (!is_read && room.senders_used >= room.senders).then(|| {
         let sql = format!("ALTER SYSTEM SET max_wal_senders = {}", room.senders + 10);
@@ -131,7 +131,7 @@ fn of_hold(hold: Hold) -> Finding {
     Finding::new(Severity::Warning, code::WAL_HELD, hold.says, reason, hold.remedy)
 }
 
-fn of_limit(holding: &Holding) -> Option<Finding> {
+fn of_limit(holding: &WalRetention) -> Option<Finding> {
     holding.limit.is_none().then(|| {
         Finding::new(
             Severity::Note,
@@ -182,14 +182,14 @@ mod tests {
 
     #[test]
     fn exhausted_wal_senders_and_unlimited_retention_are_reported() {
-        let room = Room { senders: 10, senders_used: 3 };
+        let room = WalSenders { senders: 10, senders_used: 3 };
         assert_eq!(codes(of_room(&room, None)), [""; 0]);
-        let full = Room { senders_used: 10, ..room };
+        let full = WalSenders { senders_used: 10, ..room };
         assert_eq!(codes(of_room(&full, None)), [code::SENDERS_FULL]);
         let read = Slot { active_pid: Some(1), ..slot("reserved") };
         assert_eq!(codes(of_room(&full, Some(&read))), [""; 0]);
-        assert_eq!(codes(of_limit(&Holding::default())), [code::WAL_UNLIMITED]);
-        let bounded = Holding { limit: Some(1), ..Holding::default() };
+        assert_eq!(codes(of_limit(&WalRetention::default())), [code::WAL_UNLIMITED]);
+        let bounded = WalRetention { limit: Some(1), ..WalRetention::default() };
         assert_eq!(codes(of_limit(&bounded)), [""; 0]);
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
 use crate::checks::preflight;
-use crate::checks::retained_wal::{Holding, Place};
+use crate::checks::retained_wal::{SlotLocation, WalRetention};
 use crate::settings::Settings;
 use crate::snapshot::Background;
 use crate::tracking::compare::{Files, Survey};
@@ -24,13 +24,13 @@ use crate::tracking::compare::{Files, Survey};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The minimum pause between two checks, even if the stream requests one.
-const LEAST_PAUSE: Duration = Duration::from_millis(100);
+const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The results of the checks so far.
 #[derive(Debug, Default)]
 struct Shared {
     /// The slot's WAL retention; `None` if the slot does not exist.
-    holding: Option<Holding>,
+    holding: Option<WalRetention>,
     /// The time since which the slot holds too much WAL.
     above: Option<Instant>,
     trouble: Option<ConnectorError>,
@@ -88,7 +88,7 @@ impl Watch {
                 let has_failed = failure.is_some();
                 results.lock().failure = failure;
                 // A large catalog is never read without a pause.
-                let pause = began.elapsed().max(LEAST_PAUSE);
+                let pause = began.elapsed().max(MIN_PAUSE);
                 let interval = if has_failed {
                     own.watch_interval.min(Duration::from_secs(5))
                 } else {
@@ -189,7 +189,7 @@ async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), Connec
 
 impl Settings {
     /// Returns the slot's name and server.
-    pub(crate) fn place(&self) -> Place<'_> {
-        Place { slot: &self.slot, host: &self.login.host, port: self.login.port }
+    pub(crate) fn place(&self) -> SlotLocation<'_> {
+        SlotLocation { slot: &self.slot, host: &self.login.host, port: self.login.port }
     }
 }

@@ -15,7 +15,7 @@ use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Position, SourceItem, SourceRecord, TableDescription,
 };
 
-use super::relations::{Known, Uncovered};
+use super::relations::{KnownRelation, Uncovered};
 use crate::checks::preflight::lineage::check_new_partition;
 use crate::error::{code, unreadable};
 use crate::lsn::Lsn;
@@ -97,7 +97,7 @@ impl Open {
 
 /// A comparison of two keys that only the server can make.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Question {
+pub(super) struct KeyComparison {
     pub(super) order: KeyOrder,
     pub(super) key: Key,
     pub(super) bound: Key,
@@ -113,11 +113,11 @@ pub(crate) struct EventBuilder {
     pub(super) wants_survey: bool,
     /// Set when [`Self::apply`] needs a key comparison by the server. The caller must supply the
     /// answer and apply the message again.
-    pub(super) question: Option<Question>,
+    pub(super) question: Option<KeyComparison>,
     /// Whether each key of the current message sorts after its bound.
     pub(super) answers: Vec<(Key, bool)>,
     skipped: Skipped,
-    relations: HashMap<u32, Known>,
+    relations: HashMap<u32, KnownRelation>,
     /// The relation of the last Relation message, until a change follows.
     described: Option<u32>,
     domains: HashMap<u32, &'static str>,
@@ -194,7 +194,7 @@ impl EventBuilder {
 
     /// Registers a table's definition, with the facts from the catalog.
     pub(crate) fn relation(&mut self, relation: Relation, facts: RelationFacts) {
-        let (oid, mut known) = (relation.oid, Known::new(relation, facts));
+        let (oid, mut known) = (relation.oid, KnownRelation::new(relation, facts));
         if let Some(old) = self.relations.remove(&oid) {
             known.has_narrow_partition = old.has_narrow_partition;
             let is_same = old.relation == known.relation;
@@ -503,7 +503,7 @@ impl EventBuilder {
         }
     }
 
-    fn known(&self, oid: u32) -> Result<&Known, ConnectorError> {
+    fn known(&self, oid: u32) -> Result<&KnownRelation, ConnectorError> {
         self.relations.get(&oid).ok_or_else(|| undescribed(oid))
     }
 
@@ -577,7 +577,7 @@ impl EventBuilder {
             return Err(undescribed(oid));
         };
         let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
-        let Known { relation, name, facts, .. } = &*known;
+        let KnownRelation { relation, name, facts, .. } = &*known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
         output.topic(name)?;
         // Under FULL the key comes from the current catalog. A transaction that predates a new key
@@ -744,12 +744,12 @@ fn trimmed<'a>(
     order: &KeyOrder,
     bound: &Key,
     answers: &[(Key, bool)],
-) -> Result<Option<Op<'a, Image<'a>>>, Question> {
+) -> Result<Option<Op<'a, Image<'a>>>, KeyComparison> {
     let is_early = |row: &Image<'_>| {
         let Some(key) = row.key().filter(|key| order.fits(key)) else { return Ok(true) };
         let answer = answers.iter().find(|(asked, _)| *asked == key).map(|(_, is_after)| *is_after);
         let is_after = order.compare(&key, bound).map(std::cmp::Ordering::is_gt).or(answer);
-        is_after.map(|it| !it).ok_or_else(|| Question {
+        is_after.map(|it| !it).ok_or_else(|| KeyComparison {
             order: order.clone(),
             key,
             bound: bound.clone(),

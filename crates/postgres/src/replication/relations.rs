@@ -14,7 +14,7 @@ use crate::tracking::state::FirstSnapshot;
 
 /// One relation of the stream.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct KnownRelation {
     pub(super) relation: Relation,
     pub(super) name: TableName,
     pub(super) facts: RelationFacts,
@@ -43,7 +43,7 @@ pub(super) enum Uncovered<'a> {
     All,
 }
 
-impl Known {
+impl KnownRelation {
     pub(super) fn new(relation: Relation, facts: RelationFacts) -> Self {
         let name = TableName::new(relation.schema.as_str(), relation.table.as_str());
         let (is_captured, first, table, key_pending) = (None, None, None, None);

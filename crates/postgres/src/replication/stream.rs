@@ -24,7 +24,7 @@ use crate::output::delivery::Delivery;
 use crate::pgoutput::Message;
 use crate::settings::{Settings, signals_topic};
 use crate::snapshot::changes::ChangeLog;
-use crate::snapshot::incremental::{Incremental, Turn};
+use crate::snapshot::incremental::{Incremental, StepContext};
 use crate::snapshot::request;
 use crate::snapshot::signal;
 use crate::tracking::compare::Survey;
@@ -294,7 +294,7 @@ impl Stream {
         }
         if self.is_surveyed && !delivery.must_store {
             self.incremental
-                .step(&mut Turn { delivery, changes, store: &self.store, passed, items })
+                .step(&mut StepContext { delivery, changes, store: &self.store, passed, items })
                 .await?;
         }
         if !items.is_empty() {

@@ -27,7 +27,7 @@ use crate::settings::Settings;
 
 /// The maximum number of batches queued for the task. While one waits, the next batch keeps
 /// growing.
-const WAITING: usize = 1;
+const MAX_QUEUED_BATCHES: usize = 1;
 
 /// The batch size, in bytes, at which reading pauses.
 const BATCH: usize = 512 * 1024;
@@ -37,7 +37,7 @@ const ANSWER_PAUSE: Duration = Duration::from_millis(5);
 
 /// The receive timeout, in addition to three status intervals. Every periodic status update
 /// requests a reply, so a longer silence means that the server is unreachable.
-const SILENCE: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A message of the replication stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +62,7 @@ pub(crate) struct Reader {
 impl Reader {
     /// Starts reading a streaming session. `stored` is the position that is already durable.
     pub(crate) fn spawn(session: Session, stored: Lsn, settings: Arc<Settings>) -> Self {
-        let (sender, batches) = mpsc::channel(WAITING);
+        let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (stored, receiver) = watch::channel(stored);
         let work = tokio::spawn(async move {
             let (heard, batch) = (Instant::now(), Batch::default());
@@ -227,7 +227,7 @@ impl Pump {
             self.heard = Instant::now();
         }
         let silent = self.heard.elapsed();
-        if silent > SILENCE + 3 * self.settings.status_interval {
+        if silent > RECEIVE_TIMEOUT + 3 * self.settings.status_interval {
             return Err(connection(format!(
                 "the server has not responded for {} s",
                 silent.as_secs()

@@ -44,7 +44,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(2);
 const TABLE_WAIT: Duration = Duration::from_secs(60);
 
 /// The objects that one step works with.
-pub(crate) struct Turn<'a> {
+pub(crate) struct StepContext<'a> {
     pub(crate) delivery: &'a mut Delivery,
     pub(crate) changes: &'a mut ChangeLog,
     pub(crate) store: &'a Arc<dyn TaskStore>,
@@ -155,7 +155,7 @@ impl Incremental {
     ///
     /// # Errors
     /// When a row cannot be delivered, or a table that changed cannot be read again.
-    pub(crate) async fn step(&mut self, turn: &mut Turn<'_>) -> Result<(), ConnectorError> {
+    pub(crate) async fn step(&mut self, turn: &mut StepContext<'_>) -> Result<(), ConnectorError> {
         let tracker = &turn.delivery.tracker;
         if tracker.header().is_paused && !self.holds_stream() {
             (self.active, self.connection) = (None, None);
@@ -204,7 +204,7 @@ impl Incremental {
     }
 
     /// Chooses the job that has begun, or else the first.
-    async fn activate(&self, turn: &mut Turn<'_>) -> Result<Option<Active>, ConnectorError> {
+    async fn activate(&self, turn: &mut StepContext<'_>) -> Result<Option<Active>, ConnectorError> {
         let delivery = &mut *turn.delivery;
         let next = delivery.tracker.jobs().min_by_key(|(_, job)| job.begun.is_none());
         let Some((name, mut job)) = next.map(|(name, job)| (name.clone(), job.clone())) else {
@@ -252,7 +252,7 @@ impl Incremental {
     fn start_read(
         &mut self,
         active: &mut Active,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let tracker = &turn.delivery.tracker;
         let job = tracker.job(&active.name).cloned().unwrap_or_default();
@@ -310,7 +310,7 @@ impl Incremental {
         &mut self,
         active: &mut Active,
         mut chunk: Box<Chunk>,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let is_whole = chunk.query.rows == Rows::All;
         if !is_whole {
@@ -358,7 +358,7 @@ impl Incremental {
         active: &mut Active,
         chunk: Chunk,
         version: (Table, Stamp),
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
     ) -> Step {
         let is_archive = self.settings.skipped.delete;
         if active.identity.scope.replaces() && self.settings.is_per_table() && !is_archive {
@@ -377,7 +377,7 @@ impl Incremental {
     }
 
     /// Writes a `TRUNCATE` record for a table without a key, whose rows cannot get tombstones.
-    fn truncate_keyless(&self, table: &Table, stamp: &Stamp, turn: &mut Turn<'_>) {
+    fn truncate_keyless(&self, table: &Table, stamp: &Stamp, turn: &mut StepContext<'_>) {
         if table.schema.key_columns().next().is_none() && !self.settings.skipped.truncate {
             // A record without a row always encodes.
             let _ = turn.delivery.emit(table, Ok(Op::Truncate), stamp, turn.items);
@@ -389,7 +389,7 @@ impl Incremental {
         active: &mut Active,
         version: Box<(Table, Stamp)>,
         (mut rows, work): (mpsc::Receiver<Batch>, Background<()>),
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let (table, stamp) = &*version;
         match rows.try_recv() {
@@ -422,7 +422,7 @@ impl Incremental {
         &self,
         active: &Active,
         job: &Job,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let delivery = &mut *turn.delivery;
         let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
@@ -529,7 +529,11 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
     (!is_current).then(|| "reading again because the table changed during the read".to_owned())
 }
 
-fn describe(chunk: &Chunk, stamp: &Stamp, turn: &mut Turn<'_>) -> Result<Table, ConnectorError> {
+fn describe(
+    chunk: &Chunk,
+    stamp: &Stamp,
+    turn: &mut StepContext<'_>,
+) -> Result<Table, ConnectorError> {
     let (Chunk { query: Query { output, .. }, layout, .. }, delivery) =
         (chunk, &mut *turn.delivery);
     let columns =
@@ -549,7 +553,7 @@ fn begin(
     active: &mut Active,
     table: &Table,
     stamp: &Stamp,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
     if removal(turn.delivery, &active.name, &active.identity) == Removal::Marks {
         turn.delivery.begin(table, stamp, turn.items)?;
@@ -568,7 +572,7 @@ fn deliver(
     mut chunk: Chunk,
     table: &Table,
     stamp: &Stamp,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
     if chunk.end == End::Full {
         active.chunk_rows = chunk.rows.len();
@@ -603,7 +607,7 @@ fn delete(
     active: &Active,
     table: Box<Table>,
     (mut keys, work): (mpsc::Receiver<Vanished>, Background<()>),
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
 ) -> Result<Step, ConnectorError> {
     let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
     match keys.try_recv() {
@@ -619,7 +623,7 @@ fn delete(
     Ok(Step::Deleting(table, keys, work))
 }
 
-fn complete(active: &Active, turn: &mut Turn<'_>) -> Step {
+fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
     tracing::info!("the snapshot of {} is complete", active.name);
     turn.delivery.end_job(&active.name, Ending::Completed, None);
     turn.delivery.checkpoint(turn.items);
@@ -631,7 +635,7 @@ fn complete(active: &Active, turn: &mut Turn<'_>) -> Step {
 fn fail(
     active: &mut Active,
     error: ConnectorError,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
 ) -> Result<Step, ConnectorError> {
     if error.retry == Retry::Backoff {
         if error.code == code::KEY {

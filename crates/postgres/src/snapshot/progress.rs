@@ -28,7 +28,7 @@ pub(crate) struct Progress {
 }
 
 /// The minimum elapsed time before the remaining time is estimated.
-const MEASURED: Duration = Duration::from_secs(2);
+const MIN_ELAPSED_FOR_ESTIMATE: Duration = Duration::from_secs(2);
 
 impl Progress {
     /// Returns the percentage read of the current table. It is at most 99, because the total is an
@@ -40,7 +40,7 @@ impl Progress {
     /// Estimates the seconds until all tables are read, from the average rate so far.
     fn seconds_left(&self) -> Option<u64> {
         let left = self.estimate.saturating_sub(self.rows) + self.waiting?;
-        if self.estimate == 0 || self.elapsed < MEASURED {
+        if self.estimate == 0 || self.elapsed < MIN_ELAPSED_FOR_ESTIMATE {
             return None;
         }
         let millis = u64::try_from(self.elapsed.as_millis()).unwrap_or(u64::MAX);

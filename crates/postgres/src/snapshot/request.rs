@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use highwater_cdc::snapshot::{Request, Signal};
 use highwater_cdc::task::request::{Arguments, cancellation, invalid, table_named};
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Order, Outcome, OwnRecord, SideTopics};
+use highwater_connector::{
+    CONNECTOR_NAME, ConnectorError, OperatorAction, Outcome, OwnRecord, SideTopics,
+};
 use serde_json::{Value, json};
 
 use crate::catalog::Catalog;
@@ -24,7 +26,7 @@ use crate::tracking::{StoredRecords, Tracker};
 /// When the request is invalid, or the database cannot be queried.
 pub(crate) async fn order(
     settings: &Settings,
-    order: &Order,
+    order: &OperatorAction,
 ) -> Result<Option<Outcome>, ConnectorError> {
     match order.name.as_str() {
         "snapshot" => {
@@ -40,7 +42,7 @@ pub(crate) async fn order(
 }
 
 /// Rejects a request that the task would not read. A first start skips older signals.
-fn check_started(settings: &Settings, order: &Order) -> Result<(), ConnectorError> {
+fn check_started(settings: &Settings, order: &OperatorAction) -> Result<(), ConnectorError> {
     if settings.snapshot == SnapshotMode::InitialOnly {
         let remedy = format!(
             "highwater connector stop {CONNECTOR_NAME}; highwater offsets delete {CONNECTOR_NAME}; highwater \

@@ -50,7 +50,7 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
 async fn history(
     session: &mut Session,
     timeline: u32,
-) -> Result<Vec<crate::checks::timeline::Switch>, ConnectorError> {
+) -> Result<Vec<crate::checks::timeline::TimelineSwitch>, ConnectorError> {
     match session.query(&format!("TIMELINE_HISTORY {timeline}")).await {
         Ok(rows) => {
             let file = rows.into_iter().next().and_then(|row| row.into_iter().nth(1)).flatten();

@@ -15,7 +15,7 @@ use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Generation, Start, TaskStore};
 
 use crate::checks::preflight::{self, Capacity, plan::Plan};
-use crate::checks::start_decision::{Action, Situation, Slot, decide, decide_or_replace};
+use crate::checks::start_decision::{Action, Slot, StartInputs, decide, decide_or_replace};
 use crate::error::{begin_again, code};
 use crate::inventory::Inventory;
 use crate::lsn::Lsn;
@@ -143,7 +143,7 @@ impl Starter<'_> {
                 "the slot belongs to the primary and can be read on this server only after a promotion",
             ));
         }
-        let situation = Situation {
+        let situation = StartInputs {
             slot_name: &settings.slot,
             stored,
             slot: slot.as_ref(),

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use highwater_connector::OffsetVerdict;
+use highwater_connector::OffsetDecision;
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;
 use serde_json::Value;
@@ -31,7 +31,7 @@ const RUNS: [[&str; 5]; 6] = [
 const FAR: &str = "public.k_timestamp_far";
 
 /// One record from Debezium, without and with schemas.
-struct Judged {
+struct DebeziumRecord {
     topic: String,
     key: [Option<Vec<u8>>; 2],
     partition: [Option<u32>; 2],
@@ -40,7 +40,7 @@ struct Judged {
     offset: String,
 }
 
-impl Judged {
+impl DebeziumRecord {
     fn read(line: &Value) -> Self {
         let bytes = |name: &str| line[name].as_str().map(|text| STANDARD.decode(text).unwrap());
         let json = |name: &str| {
@@ -63,7 +63,7 @@ impl Judged {
 }
 
 /// Runs Debezium on the slot of each run, and returns its records by run name.
-fn judge(rig: &Rig) -> HashMap<String, Vec<Judged>> {
+fn judge(rig: &Rig) -> HashMap<String, Vec<DebeziumRecord>> {
     let root = format!("{}/../..", env!("CARGO_MANIFEST_DIR"));
     let folder = std::env::temp_dir().join(format!("hw-judge-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
@@ -83,10 +83,12 @@ fn judge(rig: &Rig) -> HashMap<String, Vec<Judged>> {
     let done = java.output().unwrap();
     std::fs::remove_dir_all(&folder).unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    let mut runs: HashMap<String, Vec<Judged>> = HashMap::new();
+    let mut runs: HashMap<String, Vec<DebeziumRecord>> = HashMap::new();
     for line in String::from_utf8(done.stdout).unwrap().lines() {
         let line: Value = serde_json::from_str(line).unwrap();
-        runs.entry(line["run"].as_str().unwrap().to_owned()).or_default().push(Judged::read(&line));
+        runs.entry(line["run"].as_str().unwrap().to_owned())
+            .or_default()
+            .push(DebeziumRecord::read(&line));
     }
     runs
 }
@@ -181,7 +183,7 @@ fn shown(bytes: Option<&[u8]>) -> String {
 }
 
 /// Compares one record with Debezium's, and appends each mismatch to `differences`.
-fn compare(ours: &Event, judged: &Judged, form: usize, differences: &mut Vec<String>) {
+fn compare(ours: &Event, judged: &DebeziumRecord, form: usize, differences: &mut Vec<String>) {
     let topic = &judged.topic;
     let mut same = |what: &str, ours: String, judged: String| {
         if ours != judged {
@@ -239,7 +241,7 @@ async fn keys_and_values_match_debezium_under_each_mode() {
 
 /// Checks that a takeover from Debezium loses nothing and keeps the order, and does not start
 /// without the value modes.
-async fn goes_on_at_debeziums_offset(rig: &mut Rig, judged: &[Judged]) {
+async fn goes_on_at_debeziums_offset(rig: &mut Rig, judged: &[DebeziumRecord]) {
     // The second of three rows of one transaction.
     let at = judged.iter().position(|record| record.topic.ends_with("k_int4")).unwrap() + 1;
     rig.crash();
@@ -257,10 +259,10 @@ async fn goes_on_at_debeziums_offset(rig: &mut Rig, judged: &[Judged]) {
     let refused = rig.refused().await;
     assert_eq!(refused.code, code::FORMS, "{refused}");
     let refused = rig.edit(&judged[at].offset, false).await;
-    assert!(matches!(refused, OffsetVerdict::Refused { .. }), "{refused:?}");
+    assert!(matches!(refused, OffsetDecision::Refused { .. }), "{refused:?}");
     state(rig, &RUNS[0], false);
     let accepted = rig.edit(&judged[at].offset, false).await;
-    assert!(matches!(accepted, OffsetVerdict::Accepted(Some(_))), "{accepted:?}");
+    assert!(matches!(accepted, OffsetDecision::Accepted(Some(_))), "{accepted:?}");
     rig.started().await;
     rig.settle().await;
     let ours: Vec<_> = rig.events().map(|event| event.key_bytes.clone().map(Vec::from)).collect();

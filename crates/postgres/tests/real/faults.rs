@@ -15,14 +15,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::rig::{PATIENCE, Rig};
+use crate::rig::{Rig, WAIT_TIMEOUT};
 
 impl Rig {
     /// Polls until `holds` is true, restarting the task after retriable errors as a worker would.
     async fn survive(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
         while !holds(self) {
-            assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "waited in vain for {what}");
             let ended = match self.task {
                 Some(_) => self.poll().await.map(drop),
                 None => self.start().await,
@@ -201,7 +201,7 @@ async fn slot_retention_is_reported_and_only_an_owned_slot_is_dropped() {
 
 /// The direction in which the proxy counts bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Way {
+enum Direction {
     FromServer,
     ToServer,
 }
@@ -224,7 +224,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    async fn start(server: u16, way: Way, fault: Fault) -> Self {
+    async fn start(server: u16, way: Direction, fault: Fault) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let left = Arc::new(AtomicI64::new(i64::MAX));
@@ -235,8 +235,8 @@ impl Proxy {
                 let (from_client, to_client) = client.into_split();
                 let (from_server, to_server) = server.into_split();
                 let count = |is| (way == is).then(|| Arc::clone(&counter));
-                let up = pass(from_client, to_server, count(Way::ToServer), fault);
-                let down = pass(from_server, to_client, count(Way::FromServer), fault);
+                let up = pass(from_client, to_server, count(Direction::ToServer), fault);
+                let down = pass(from_server, to_client, count(Direction::FromServer), fault);
                 // When either direction ends, both connections are closed.
                 tokio::spawn(async move {
                     tokio::select! { () = up => {}, () = down => {} }
@@ -321,7 +321,7 @@ fn chosen(seed: u64, below: i64) -> i64 {
 async fn connection_may_be_closed_at_any_byte() {
     let cases: i64 = highwater_testkit::rounds(12).into();
     let server = PostgresServer::start();
-    for way in [Way::FromServer, Way::ToServer] {
+    for way in [Direction::FromServer, Direction::ToServer] {
         let proxy = Proxy::start(server.port, way, Fault::Cut).await;
         let mut rig = Rig::on(&server, "create table t(id int primary key, v int)").await;
         rig.set("table.include.list", "public.t").set("database.sslmode", "disable");
@@ -356,7 +356,7 @@ async fn snapshot_in_the_dark(
     proxy.left.store(budget, Ordering::SeqCst);
     let (begun, mut said) = (Instant::now(), None);
     while !rig.events().any(|event| event.op() == "snapshot_end") {
-        assert!(begun.elapsed() < PATIENCE, "dark after {budget} bytes: nobody noticed");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "dark after {budget} bytes: nobody noticed");
         // A query that is never answered must not hang the test.
         let step = async {
             match rig.task {
@@ -364,7 +364,7 @@ async fn snapshot_in_the_dark(
                 None => rig.start().await,
             }
         };
-        let Ok(ended) = tokio::time::timeout(PATIENCE, step).await else {
+        let Ok(ended) = tokio::time::timeout(WAIT_TIMEOUT, step).await else {
             panic!("dark after {budget} bytes: nobody noticed")
         };
         if let Err(error) = ended {
@@ -382,7 +382,7 @@ async fn snapshot_in_the_dark(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_server_times_out_during_startup_or_snapshot() {
     let server = PostgresServer::start();
-    let proxy = Proxy::start(server.port, Way::FromServer, Fault::Silent).await;
+    let proxy = Proxy::start(server.port, Direction::FromServer, Fault::Silent).await;
     let mut rig = Rig::on(&server, "create table t(id int primary key, v text)").await;
     rig.sql("insert into t select g, repeat('v', 100) from generate_series(1, 2000) g").await;
     rig.set("table.include.list", "public.t").set("database.sslmode", "disable");

@@ -1,13 +1,13 @@
 //! Moving a stored offset (rule P8).
 
-use highwater_connector::OffsetVerdict;
+use highwater_connector::OffsetDecision;
 use highwater_postgres::Lsn;
 
 use crate::rig::Rig;
 
-fn accepted(verdict: OffsetVerdict) -> highwater_connector::SourceOffset {
+fn accepted(verdict: OffsetDecision) -> highwater_connector::SourceOffset {
     match verdict {
-        OffsetVerdict::Accepted(Some(offset)) => offset,
+        OffsetDecision::Accepted(Some(offset)) => offset,
         other => panic!("{other:?}"),
     }
 }
@@ -22,7 +22,7 @@ async fn moving_an_offset_forward_skips_transactions() {
         rig.ask("select pg_current_wal_insert_lsn()::text").await.unwrap().parse().unwrap();
     let wanted = format!(r#"{{"lsn":"{here}"}}"#);
     let refused = rig.edit(&wanted, false).await;
-    assert!(matches!(refused, OffsetVerdict::Refused { .. }), "{refused:?}");
+    assert!(matches!(refused, OffsetDecision::Refused { .. }), "{refused:?}");
     let confirmed = rig.confirmed().await;
     let offset = accepted(rig.edit(&wanted, true).await);
     assert_eq!(rig.confirmed().await, confirmed, "asking changes nothing at the server");
@@ -54,6 +54,6 @@ async fn invalid_or_unavailable_lsn_is_rejected() {
     rig.stream("insert into t values(1)").await;
     for wanted in [r#"{"lsn":"0/1"}"#, r#"{"lsn":"FFFF/0"}"#, r#"{"lsn":"x"}"#] {
         let verdict = rig.edit(wanted, true).await;
-        assert!(matches!(verdict, OffsetVerdict::Refused { .. }), "{wanted}: {verdict:?}");
+        assert!(matches!(verdict, OffsetDecision::Refused { .. }), "{wanted}: {verdict:?}");
     }
 }

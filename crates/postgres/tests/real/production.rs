@@ -8,7 +8,7 @@ use highwater_testkit::PostgresServer;
 use serde_json::json;
 use tokio_postgres::Client;
 
-use crate::rig::{PATIENCE, Rig};
+use crate::rig::{Rig, WAIT_TIMEOUT};
 
 const TABLE: &str = "create table t(id int primary key, v text); insert into t values (0, 'first')";
 
@@ -19,7 +19,7 @@ async fn holds(client: &Client, sql: &str) {
         .await
         .is_ok_and(|row| row.get::<_, Option<bool>>(0) == Some(true))
     {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain for {sql}");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "waited in vain for {sql}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -166,7 +166,7 @@ async fn a_failover_slot_survives_a_promotion() {
         Instant::now(),
     );
     while !standby.query_one(is_synced, &[]).await.unwrap().get::<_, bool>(0) {
-        assert!(begun.elapsed() < PATIENCE, "the slot is not synchronized");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "the slot is not synchronized");
         rig.stream("select pg_log_standby_snapshot()").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -193,7 +193,7 @@ async fn an_invalidated_slot_is_reported_with_its_reason() {
     rig.run("alter system set idle_replication_slot_timeout = 1;; select pg_reload_conf()").await;
     let begun = Instant::now();
     while rig.ask("select invalidation_reason from pg_replication_slots").await.is_none() {
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < WAIT_TIMEOUT);
         rig.run("select pg_sleep(0.2);; checkpoint").await;
     }
     let refusal = rig.refused().await;

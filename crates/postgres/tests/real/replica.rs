@@ -6,7 +6,7 @@ use std::time::Instant;
 use highwater_connector::Retry;
 use serde_json::{Map, Value};
 
-use crate::rig::{Event, PATIENCE, Rig};
+use crate::rig::{Event, Rig, WAIT_TIMEOUT};
 
 type Row = Map<String, Value>;
 
@@ -144,7 +144,7 @@ impl Rig {
         let mut fence = 0;
         loop {
             assert!(
-                begun.elapsed() < PATIENCE,
+                begun.elapsed() < WAIT_TIMEOUT,
                 "{:?} {}",
                 self.task.as_ref().map(|it| it.activity()),
                 self.report().await

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::{
-    Config, ConnectorError, ErrorKind, Finding, Generation, Hold, Hw, LoggedRecord, OffsetChange,
-    OffsetVerdict, Order, OrderedWrite, OtherKey, OwnRecord, Position, RecordKind, SideTopics,
-    SkippedRow, SourceConnector as _, SourceItem, SourceOffset, SourceTask, Start,
+    ActionWrite, Config, ConnectorError, ErrorKind, Finding, Generation, Hold, Hw, LoggedRecord,
+    OffsetChange, OffsetDecision, OperatorAction, OtherKey, OwnRecord, Position, RecordKind,
+    SideTopics, SkippedRow, SourceConnector as _, SourceItem, SourceOffset, SourceTask, Start,
     TableDescription, TaskStore,
 };
 use highwater_postgres::{Lsn, PostgresConnector};
@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio_postgres::Client;
 
 /// The timeout of every wait in these tests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A record as the log would store it.
 #[derive(Clone, Debug)]
@@ -249,7 +249,7 @@ impl Rig {
     pub(crate) async fn told(&mut self, lsn: Lsn) {
         let begun = Instant::now();
         while self.confirmed().await <= lsn {
-            assert!(begun.elapsed() < PATIENCE, "the slot stays at {}", self.confirmed().await);
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "the slot stays at {}", self.confirmed().await);
             self.poll().await.unwrap();
         }
     }
@@ -282,7 +282,7 @@ impl Rig {
         let begun = Instant::now();
         while let Err(error) = self.start().await {
             let again = error.retry == highwater_connector::Retry::Backoff;
-            assert!(again && begun.elapsed() < PATIENCE, "{error}");
+            assert!(again && begun.elapsed() < WAIT_TIMEOUT, "{error}");
         }
     }
 
@@ -381,7 +381,7 @@ impl Rig {
     pub(crate) async fn until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
         let begun = Instant::now();
         while !holds(self) {
-            assert!(begun.elapsed() < PATIENCE, "waited in vain for {what}");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "waited in vain for {what}");
             self.poll().await.unwrap_or_else(|error| panic!("waiting for {what}: {error}"));
         }
     }
@@ -405,7 +405,7 @@ impl Rig {
     pub(crate) async fn fails(&mut self) -> ConnectorError {
         let begun = Instant::now();
         loop {
-            assert!(begun.elapsed() < PATIENCE, "no error came");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "no error came");
             if let Err(error) = self.poll().await {
                 return error;
             }
@@ -443,10 +443,10 @@ impl Rig {
         name: &str,
         arguments: Value,
     ) -> Result<Value, ConnectorError> {
-        let order = Order { name: name.to_owned(), arguments, offset: self.stored.last() };
+        let order = OperatorAction { name: name.to_owned(), arguments, offset: self.stored.last() };
         let outcome = PostgresConnector::new().order(&self.config(), &order).await?.unwrap();
         for write in outcome.writes {
-            let OrderedWrite::Record { topic, key, value } = write else { panic!("{write:?}") };
+            let ActionWrite::Record { topic, key, value } = write else { panic!("{write:?}") };
             let record =
                 LoggedRecord { partition: 0, key: Some(key), value: Some(value), hw: None };
             self.stored.2.lock().unwrap().records.push((topic, record));
@@ -488,7 +488,7 @@ impl Rig {
     }
 
     /// Asks the connector to validate a change of the stored offset to `wanted`.
-    pub(crate) async fn edit(&self, wanted: &str, allow_skip: bool) -> OffsetVerdict {
+    pub(crate) async fn edit(&self, wanted: &str, allow_skip: bool) -> OffsetDecision {
         let change = OffsetChange {
             current: self.stored.last(),
             wanted: Some(serde_json::from_str(wanted).unwrap()),

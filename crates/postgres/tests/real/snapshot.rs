@@ -325,7 +325,7 @@ async fn idle_poll_returns_promptly() {
     rig.settle().await;
     // Other tests move the server's WAL, so only an empty poll shows that a poll ends by itself.
     let empty_poll = async { while rig.poll().await.unwrap() > 0 {} };
-    let ended = tokio::time::timeout(crate::rig::PATIENCE, empty_poll).await;
+    let ended = tokio::time::timeout(crate::rig::WAIT_TIMEOUT, empty_poll).await;
     ended.expect("a poll returns although nothing has changed");
 }
 

@@ -129,7 +129,7 @@ async fn remedy_for_an_advanced_slot_works() {
     rig.sql(&sql).await;
     let confirmed = rig.confirmed().await;
     let verdict = rig.edit(&format!(r#"{{"lsn":"{confirmed}"}}"#), true).await;
-    let highwater_connector::OffsetVerdict::Accepted(Some(offset)) = verdict else {
+    let highwater_connector::OffsetDecision::Accepted(Some(offset)) = verdict else {
         panic!("{verdict:?}")
     };
     rig.stored.put(offset);

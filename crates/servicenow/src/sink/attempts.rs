@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::engine::{Engine, Wait};
 use super::lanes::Job;
-use super::outcome::{Rejection, Setback};
+use super::outcome::{Rejection, WriteFailure};
 use crate::answer::{Answer, Fault, Refusal};
 use crate::backoff::Backoff;
 use crate::call::Call;
@@ -85,7 +85,7 @@ impl<'a> Attempts<'a> {
         &mut self,
         call: &Call,
         parse: fn(Answer) -> Result<T, Fault>,
-    ) -> Result<T, Setback> {
+    ) -> Result<T, WriteFailure> {
         loop {
             let read = match self.send(call).await? {
                 Sent::Done(answer) => parse(answer),

@@ -13,12 +13,12 @@ use tokio::task::JoinSet;
 
 use crate::answer::{Answer, Fault, misshapen};
 use crate::call::{Call, JSON};
-use crate::client::{Client, Turn};
+use crate::client::{Client, RequestPermit};
 use crate::error::Error;
 
 /// Maximum body size of a batched request, in bytes. Larger ones are sent alone, so that a hundred
 /// stay below the API's 5 MB limit.
-const LONGEST: usize = 32 << 10;
+const MAX_BATCHED_BODY_BYTES: usize = 32 << 10;
 
 type Item = (Call, oneshot::Sender<Result<Answer, Fault>>);
 
@@ -40,7 +40,7 @@ impl Batcher {
 
     /// Makes one attempt like [`Client::ask`], as part of a batch if possible.
     pub(super) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
-        if self.size == 1 || call.body.len() > LONGEST {
+        if self.size == 1 || call.body.len() > MAX_BATCHED_BODY_BYTES {
             return self.client.ask(call).await;
         }
         let (answer, answered) = oneshot::channel();
@@ -62,7 +62,7 @@ async fn gather(client: Arc<Client>, mut waiting: mpsc::Receiver<Item>, size: us
     }
 }
 
-async fn send(client: Arc<Client>, turn: Turn, items: Vec<Item>) {
+async fn send(client: Arc<Client>, turn: RequestPermit, items: Vec<Item>) {
     let (calls, waiting): (Vec<_>, Vec<_>) = items.into_iter().unzip();
     let outcomes = match &calls[..] {
         [] => return,

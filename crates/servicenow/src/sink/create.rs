@@ -10,7 +10,7 @@ use super::import;
 use super::outcome::{Outcome, Rejection, Written};
 use super::settings::Creates;
 use super::write::{Write, derived_id};
-use super::writer::{Found, Writer};
+use super::writer::{MatchingRows, Writer};
 use crate::answer::Answer;
 use crate::error::Error;
 use crate::query::is_literal;
@@ -72,7 +72,7 @@ impl Writer<'_> {
                 sent => sent,
             };
             // Look the row up, because ServiceNow releases report a duplicate key differently.
-            let Found { ids, hidden } = self.find(write, "sys_id", &id).await?;
+            let MatchingRows { ids, hidden } = self.find(write, "sys_id", &id).await?;
             match sent {
                 Sent::Refused(refusal) if ids.len() + hidden == 0 => {
                     return Err(Rejection::Refused(refusal).into());
@@ -96,7 +96,7 @@ impl Writer<'_> {
         let value = value.ok_or_else(unusable)?;
         self.attempts.settle_earlier_run(self.job.opened.at + self.engine.settings.settle).await;
         loop {
-            let Found { ids, hidden } = self.find(write, column, value).await?;
+            let MatchingRows { ids, hidden } = self.find(write, column, value).await?;
             let call = match (&ids[..], hidden) {
                 ([], 0) => self.call(Method::POST, &write.table, &write.body),
                 ([id], 0) => {

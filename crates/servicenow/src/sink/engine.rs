@@ -16,7 +16,7 @@ use super::attempts::Attempts;
 use super::batch::Batcher;
 use super::columns::Columns;
 use super::lanes::{Job, Lanes};
-use super::outcome::{Rejection, Setback, Written};
+use super::outcome::{Rejection, WriteFailure, Written};
 use super::settings::{OnErrors, Settings};
 use super::write::Operation;
 use super::writer::Writer;
@@ -155,15 +155,17 @@ impl Engine {
             Writer { engine: self, job, attempts: Attempts::new(self, job), definition: None };
         match writer.write().await {
             Ok(written) => self.written(job, written),
-            Err(Setback::Rejected(it)) => {
+            Err(WriteFailure::Rejected(it)) => {
                 self.rejected(job, &it, writer.attempts.backoff.failures()).await?
             }
             // The row was created, so the task stops after this record. Otherwise each restart
             // would create another row.
-            Err(Setback::Fatal(error @ Error::IdentityIgnored { .. })) => {
+            Err(WriteFailure::Fatal(error @ Error::IdentityIgnored { .. })) => {
                 self.state().failure.get_or_insert(error.about(ErrorKind::Sink, &job.subject()));
             }
-            Err(Setback::Fatal(error)) => return Err(error.about(ErrorKind::Sink, &job.subject())),
+            Err(WriteFailure::Fatal(error)) => {
+                return Err(error.about(ErrorKind::Sink, &job.subject()));
+            }
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::answer::{Answer, Refusal};
 use crate::error::Error;
 use crate::row::Row;
 
-pub(super) type Outcome = Result<Written, Setback>;
+pub(super) type Outcome = Result<Written, WriteFailure>;
 
 #[derive(Debug, Default)]
 pub(super) struct Written {
@@ -32,20 +32,20 @@ impl From<Refusal> for Written {
 }
 
 #[derive(Debug)]
-pub(super) enum Setback {
+pub(super) enum WriteFailure {
     /// A failure of this record only, which `behavior.on.api.errors` handles.
     Rejected(Rejection),
     /// A failure that would affect every record, so no record is sent to an error topic for it.
     Fatal(Error),
 }
 
-impl From<Error> for Setback {
+impl From<Error> for WriteFailure {
     fn from(error: Error) -> Self {
         Self::Fatal(error)
     }
 }
 
-impl From<Rejection> for Setback {
+impl From<Rejection> for WriteFailure {
     fn from(rejection: Rejection) -> Self {
         Self::Rejected(rejection)
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkOffsets, SinkProgress,
-    SinkRecord, SinkTask, SinkTrouble, TopicPartition,
+    Config, ConnectorError, ErrorKind, Fact, Problem, SinkContext, SinkFailure, SinkOffsets,
+    SinkProgress, SinkRecord, SinkTask, TopicPartition,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -183,13 +183,13 @@ impl SinkTask for WritingTask {
         })
     }
 
-    fn trouble(&self) -> Option<SinkTrouble> {
+    fn trouble(&self) -> Option<SinkFailure> {
         let state = self.engine.as_ref()?.state();
         state
             .failure
             .clone()
-            .map(SinkTrouble::Failed)
-            .or_else(|| exhaustion(&state).map(SinkTrouble::Stalled))
+            .map(SinkFailure::Failed)
+            .or_else(|| exhaustion(&state).map(SinkFailure::Stalled))
     }
 
     fn set_paused(&mut self, paused: bool) {

@@ -11,7 +11,7 @@ use super::attempts::{Attempts, Sent};
 use super::body::Body;
 use super::engine::Engine;
 use super::lanes::Job;
-use super::outcome::{Outcome, Rejection, Setback, Written};
+use super::outcome::{Outcome, Rejection, WriteFailure, Written};
 use super::settings::{Creates, NotFound, OnUnapplied, UnknownFields};
 use super::write::{Operation, Write, is_guid};
 use crate::answer::{Answer, Fault, Refusal};
@@ -32,7 +32,7 @@ const NAMED: usize = 10;
 const LONGEST_FIELD_LIST: usize = 2_000;
 
 /// The rows that a lookup by column value matched.
-pub(super) struct Found {
+pub(super) struct MatchingRows {
     pub(super) ids: Vec<String>,
     /// Number of matching rows that were counted but not returned.
     pub(super) hidden: usize,
@@ -67,7 +67,7 @@ impl Writer<'_> {
         Ok(written)
     }
 
-    async fn check_columns(&mut self, write: &mut Write) -> Result<(), Setback> {
+    async fn check_columns(&mut self, write: &mut Write) -> Result<(), WriteFailure> {
         let Engine { settings, columns, client, .. } = self.engine;
         if settings.unknown_fields == UnknownFields::Passthrough || write.body.is_empty() {
             return Ok(());
@@ -198,7 +198,7 @@ impl Writer<'_> {
             (NotFound::Ignore | NotFound::Create, _) => true,
             (NotFound::Fail, None) => false,
             (NotFound::Fail, Some(id)) => {
-                let Found { ids, hidden } = self.find(write, "sys_id", id).await?;
+                let MatchingRows { ids, hidden } = self.find(write, "sys_id", id).await?;
                 ids.len() + hidden == 0
             }
         };
@@ -232,7 +232,7 @@ impl Writer<'_> {
         write: &Write,
         column: &str,
         value: &str,
-    ) -> Result<Found, Setback> {
+    ) -> Result<MatchingRows, WriteFailure> {
         let query = format!("{column}={}", escaped(value));
         let call = Call::list(&write.table, &query, LOOK_UP)
             .with("sysparm_fields", format!("sys_id,{column}"));
@@ -249,7 +249,7 @@ impl Writer<'_> {
             Some(count) => count,
             None => self.attempts.read(&Call::count(&write.table, &query), Answer::counted).await?,
         };
-        Ok(Found { ids, hidden: count.saturating_sub(rows.len()) })
+        Ok(MatchingRows { ids, hidden: count.saturating_sub(rows.len()) })
     }
 }
 

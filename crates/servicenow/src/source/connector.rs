@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, Finding, MovePlan, MoveTarget, OffsetChange, OffsetVerdict,
+    Config, ConfigDef, ConnectorError, Finding, MovePlan, MoveTarget, OffsetChange, OffsetDecision,
     Position as _, Problem, RecordForm, Routing, SourceConnector, SourceOffset, SourcePartition,
     SourceTask, Topics,
 };
@@ -14,7 +14,7 @@ use super::move_plan;
 use super::offset::{self, Offset};
 use super::table::Table;
 use super::task::TableTask;
-use super::vetting::Vetting;
+use super::validation::TableValidator;
 use super::warnings::{self, Omissions};
 use super::window::Cursor;
 use super::{assignment, keys};
@@ -158,10 +158,10 @@ impl SourceConnector for ServiceNowSource {
         &self,
         config: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         let table = &Table::first(config).map_err(invalid)?;
         let refused =
-            |what, remedy: &str| Ok(OffsetVerdict::Refused { what, remedy: remedy.into() });
+            |what, remedy: &str| Ok(OffsetDecision::Refused { what, remedy: remedy.into() });
         let wanted = match judged(change, table) {
             Ok(wanted) => wanted,
             Err((what, remedy)) => return refused(what, remedy),
@@ -169,7 +169,7 @@ impl SourceConnector for ServiceNowSource {
         let latest = wanted.as_ref().and_then(|it| it.cursor.as_ref().max(it.deletes.as_ref()));
         if let Some(cursor) = latest.filter(|_| change.allow_skip) {
             let client = &self.instances.client(config, 1).map_err(invalid)?;
-            let now = Vetting { client, table }.sample().await.and_then(|_| client.now());
+            let now = TableValidator { client, table }.sample().await.and_then(|_| client.now());
             let now = now.map_err(|error| table.failure(&error))?;
             if cursor.second > now {
                 let what = format!(
@@ -179,7 +179,7 @@ impl SourceConnector for ServiceNowSource {
                 return refused(what, "specify a time in the past, in UTC");
             }
         }
-        Ok(OffsetVerdict::Accepted(wanted.map(|wanted| wanted.offset())))
+        Ok(OffsetDecision::Accepted(wanted.map(|wanted| wanted.offset())))
     }
 
     fn position_text(&self, offset: &SourceOffset) -> Option<String> {
@@ -211,7 +211,7 @@ impl SourceConnector for ServiceNowSource {
     ) -> Result<Vec<Finding>, ConnectorError> {
         let table = &Table::first(config).map_err(invalid)?;
         let client = &self.instances.client(config, 1).map_err(invalid)?;
-        let (vetting, failure) = (Vetting { client, table }, |error| table.failure(&error));
+        let (vetting, failure) = (TableValidator { client, table }, |error| table.failure(&error));
         let sample = vetting.sample().await.map_err(failure)?;
         vetting.probe(&sample).await.map_err(failure)?;
         let hidden = vetting.hidden_columns(&sample).await;
@@ -221,7 +221,7 @@ impl SourceConnector for ServiceNowSource {
         let hidden_rows = vetting.hidden_rows().await;
         let mut sampled = Omissions { hidden_rows, ..Omissions::default() }.findings(table);
         if let Some(audit) = &table.audit() {
-            let vetting = Vetting { client, table: audit };
+            let vetting = TableValidator { client, table: audit };
             vetting.sample().await.map_err(|error| failure(Error::Deletes(Box::new(error))))?;
             let hidden_rows = vetting.hidden_rows().await;
             sampled.extend(Omissions { hidden_rows, ..Omissions::default() }.findings(audit));

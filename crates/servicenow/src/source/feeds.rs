@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::page::Placed;
+use super::page::PositionedRow;
 use super::reader::Reader;
 use super::table::{DELETED_ID, Table};
 use crate::client::Client;
@@ -31,7 +31,7 @@ pub(super) enum Feed {
 }
 
 pub(super) enum Event {
-    Page(Feed, Vec<Placed>),
+    Page(Feed, Vec<PositionedRow>),
     /// The snapshot is complete, or has failed with this error.
     SnapshotEnded(Option<Error>),
 }
@@ -102,7 +102,10 @@ impl Feeds {
     }
 
     /// Drops the deletes of rows that exist again, because they were restored or imported again.
-    async fn still_deleted(&self, mut audits: Vec<Placed>) -> Result<Vec<Placed>, Error> {
+    async fn still_deleted(
+        &self,
+        mut audits: Vec<PositionedRow>,
+    ) -> Result<Vec<PositionedRow>, Error> {
         let ids: Vec<_> = audits.iter().map(deleted_id).filter(|id| is_literal(id)).collect();
         let mut existing = BTreeSet::new();
         for ids in ids.chunks(IDS_AT_ONCE) {
@@ -120,13 +123,13 @@ impl Feeds {
 }
 
 /// Returns the ID of the row that an audit row is about.
-pub(super) fn deleted_id(audit: &Placed) -> String {
+pub(super) fn deleted_id(audit: &PositionedRow) -> String {
     audit.row().text(DELETED_ID).unwrap_or_default().to_owned()
 }
 
 impl Scheduled {
     /// Reads at most one page. Returns `None` at the end of a snapshot.
-    async fn step(&mut self) -> Result<Option<Vec<Placed>>, Error> {
+    async fn step(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let (mut rows, mut pause) = (Vec::new(), Duration::ZERO);
         if self.stage == Stage::Unopened {
             self.reader.open().await?;

@@ -17,7 +17,7 @@ mod sweep;
 pub(crate) mod table;
 mod task;
 pub(crate) mod typed;
-mod vetting;
+mod validation;
 mod warnings;
 pub(crate) mod window;
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use highwater_connector::{
-    ConnectorError, MovePlan, MoveTarget, RecordCount, Repeats, SourceOffset,
+    ConnectorError, MovePlan, MoveTarget, RecordCount, RedeliveryCount, SourceOffset,
 };
 
 use super::table::Table;
@@ -63,5 +63,5 @@ pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool
          are delivered again in their current versions."
     ));
     let undo = "at any time, but only the current version of each row is read".to_owned();
-    MovePlan { again: Repeats::Counted(again), skipped, undo, ..MovePlan::new(offset) }
+    MovePlan { again: RedeliveryCount::Counted(again), skipped, undo, ..MovePlan::new(offset) }
 }

@@ -3,7 +3,7 @@
 use highwater_connector::{Position, SourceOffset, SourcePartition};
 
 use super::table::{Range, Table};
-use super::window::{Cursor, Cut};
+use super::window::{Cursor, RowBoundary};
 use crate::clock::Second;
 use crate::query::is_literal;
 
@@ -252,14 +252,18 @@ fn write_cursor(offset: &mut SourceOffset, prefix: &str, cursor: Option<&Cursor>
 }
 
 /// Returns the position at which reading begins after a restart.
-pub(super) fn resumption(table: &Table, stored: Option<&Cursor>) -> Cut {
+pub(super) fn resumption(table: &Table, stored: Option<&Cursor>) -> RowBoundary {
     let before_start = table.start.minus(1);
     match stored {
-        None => Cut::End(before_start),
+        None => RowBoundary::End(before_start),
         // Without an overlap, the rest of the cursor's own second must not be skipped.
-        Some(cursor) if table.overlap == 0 && !cursor.id.is_empty() => Cut::at(cursor, table),
-        Some(cursor) if cursor.second < table.start => Cut::End(cursor.second.minus(table.overlap)),
-        Some(cursor) => Cut::End(cursor.second.minus(table.overlap).max(before_start)),
+        Some(cursor) if table.overlap == 0 && !cursor.id.is_empty() => {
+            RowBoundary::at(cursor, table)
+        }
+        Some(cursor) if cursor.second < table.start => {
+            RowBoundary::End(cursor.second.minus(table.overlap))
+        }
+        Some(cursor) => RowBoundary::End(cursor.second.minus(table.overlap).max(before_start)),
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::dedup;
 use super::sweep::Evidence;
 use super::table::Table;
-use super::window::{Cursor, Cut, Window};
+use super::window::{Cursor, RowBoundary, Window};
 use crate::answer::{Answer, Fault};
 use crate::call::Call;
 use crate::client::Client;
@@ -20,13 +20,13 @@ use crate::row::Row;
 /// A row with its cursor. It is kept as JSON text, which takes a fraction of the memory of parsed
 /// cells.
 #[derive(Debug)]
-pub(crate) struct Placed {
+pub(crate) struct PositionedRow {
     pub(crate) cursor: Cursor,
     pub(super) version: u128,
     json: Box<RawValue>,
 }
 
-impl Placed {
+impl PositionedRow {
     pub(crate) fn row(&self) -> Row {
         Row::parse(self.json.get().as_bytes())
     }
@@ -34,7 +34,7 @@ impl Placed {
 
 pub(super) struct Page {
     /// The page's rows, without the skipped ones.
-    pub(super) rows: Vec<Placed>,
+    pub(super) rows: Vec<PositionedRow>,
     pub(super) evidence: Evidence,
     /// The cause of the first skipped row.
     pub(super) skipped: Option<Error>,
@@ -44,7 +44,7 @@ pub(super) struct Page {
 
 /// The size of a page request, and whether it includes a count.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ask {
+pub(super) struct PageRequest {
     pub(super) limit: usize,
     /// Whether to request the total count, which makes the instance scan the whole window.
     pub(super) counts: bool,
@@ -55,7 +55,7 @@ pub(super) async fn fetch(
     client: &Client,
     table: &Table,
     window: &Window,
-    ask: Ask,
+    ask: PageRequest,
 ) -> Result<Page, Fault> {
     let (Table { time_column: time, id_column: id, .. }, limit) = (table, ask.limit);
     let query = table.query.and(&window.terms(time, id));
@@ -104,7 +104,7 @@ pub(super) async fn oversized(
     table: &Table,
     window: &Window,
 ) -> Result<Page, Fault> {
-    let ask = Ask { limit: 1, counts: false };
+    let ask = PageRequest { limit: 1, counts: false };
     let mut page = fetch(client, &table.cursors_only(), window, ask).await?;
     let Cursor { second, id } = page.rows.pop().ok_or(Fault::TooLarge)?.cursor;
     // The first row may be another one by now.
@@ -152,9 +152,9 @@ async fn place(
         }
         // An ID that a query cannot express does not serve as a position, so its row is read again.
         if is_literal(&cursor.id) {
-            page.evidence.reach = Some(Cut::at(&cursor, table));
+            page.evidence.reach = Some(RowBoundary::at(&cursor, table));
         }
-        page.rows.push(Placed { cursor, version: dedup::version(&row, table), json });
+        page.rows.push(PositionedRow { cursor, version: dedup::version(&row, table), json });
     }
     Ok(page)
 }

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::dedup::Dedup;
 use super::offset::{Phase, resumption};
-use super::page::{self, Ask, Page, Placed};
-use super::sweep::{Evidence, Sweep, Verdict};
+use super::page::{self, Page, PageRequest, PositionedRow};
+use super::sweep::{Evidence, PageOutcome, Sweep};
 use super::table::Table;
-use super::vetting::Vetting;
+use super::validation::TableValidator;
 use super::warnings::Omissions;
-use super::window::{Cursor, Cut, Window};
+use super::window::{Cursor, RowBoundary, Window};
 use crate::answer::Fault;
 use crate::client::Client;
 use crate::clock::Second;
@@ -25,7 +25,7 @@ use crate::query::is_literal;
 /// Time for which a table's validation stays valid. When daylight saving time moves a zone off UTC,
 /// windows skip an hour. The first row after that gap is an hour later, so it always triggers a new
 /// validation.
-const VETTING_HOLDS: Duration = Duration::from_secs(600);
+const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
 /// Number of successful pages after which a reduced page limit is doubled.
 const RECOVERY: u32 = 16;
@@ -36,7 +36,7 @@ const SKEW: i64 = 60;
 
 /// A table's read status.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct ReadStatus {
     pub(super) phase: Phase,
     pub(super) read_until: Option<Second>,
     pub(super) omissions: Omissions,
@@ -47,15 +47,15 @@ pub(crate) struct Reader {
     pub(super) table: Arc<Table>,
     counters: Counters,
     /// The position before which rows are not read again.
-    settled: Cut,
+    settled: RowBoundary,
     /// The last second in which a row was found. Querying the empty range after it again is cheap,
     /// and detects rows that appear there however late.
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
     /// The verdict on the previous page.
-    verdict: Verdict,
-    ask: Ask,
+    verdict: PageOutcome,
+    ask: PageRequest,
     /// Whether this sweep requests a count only when a page is inconclusive without one.
     spares_counts: bool,
     good_pages: u32,
@@ -68,8 +68,8 @@ pub(crate) struct Reader {
     /// Hidden rows up to this horizon are already counted.
     counted_until: Option<Second>,
     /// The last page that was checked for hidden rows, which an idle table repeats at every poll.
-    last_checked: Option<(Cut, usize, Option<usize>)>,
-    pub(super) standing: watch::Sender<Standing>,
+    last_checked: Option<(RowBoundary, usize, Option<usize>)>,
+    pub(super) standing: watch::Sender<ReadStatus>,
 }
 
 impl Reader {
@@ -80,8 +80,8 @@ impl Reader {
             anchor: stored.map(|stored| stored.second),
             horizon: settled.second(),
             sweep: Sweep::new(settled.clone(), settled.second()),
-            verdict: Verdict::Advanced,
-            ask: Ask { limit: table.batch_size, counts: true },
+            verdict: PageOutcome::Advanced,
+            ask: PageRequest { limit: table.batch_size, counts: true },
             spares_counts: false,
             good_pages: 0,
             dedup: Dedup::default(),
@@ -104,8 +104,8 @@ impl Reader {
         Ok(self.horizon)
     }
 
-    fn vetting(&self) -> Vetting<'_> {
-        Vetting { client: &self.client, table: &self.table }
+    fn vetting(&self) -> TableValidator<'_> {
+        TableValidator { client: &self.client, table: &self.table }
     }
 
     /// Samples and validates the table. The first request also initializes the clock.
@@ -151,7 +151,7 @@ impl Reader {
     pub(super) fn end_sweep(&mut self) -> Result<Duration, Error> {
         let settled = self.anchor.min(Some(self.horizon.minus(self.table.overlap)));
         if let Some(second) = settled.filter(|second| *second >= self.settled.second()) {
-            self.settled = Cut::End(second);
+            self.settled = RowBoundary::End(second);
         }
         self.forget_before(self.settled.next_second());
         self.counted_until = Some(self.horizon);
@@ -169,23 +169,24 @@ impl Reader {
         if self.horizon_now()? == self.horizon {
             return Ok(false);
         }
-        if self.probed_in_vain.is_some_and(|at| at.elapsed() > VETTING_HOLDS) {
+        if self.probed_in_vain.is_some_and(|at| at.elapsed() > VALIDATION_TTL) {
             self.probe().await?;
         }
         self.begin_sweep().map(|()| true)
     }
 
     /// Returns the next page's rows that have not been seen before, or `None` at the horizon.
-    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Placed>>, Error> {
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
         let Page { mut rows, evidence, skipped, .. } = page;
         let (shown, placed) = (evidence.rows, rows.len());
         let was_long = shown > evidence.limit / 2;
         self.verdict = self.sweep.take(window.clone(), evidence.clone())?;
-        self.ask.counts = !(was_long || self.spares_counts) || self.verdict != Verdict::Advanced;
+        self.ask.counts =
+            !(was_long || self.spares_counts) || self.verdict != PageOutcome::Advanced;
         self.anchor = self.anchor.max(rows.last().map(|last| last.cursor.second));
-        if self.verdict == Verdict::Halved {
+        if self.verdict == PageOutcome::Halved {
             // There is more than a page of hidden rows, so avoid searching through them at every
             // poll.
             self.anchor = self.anchor.max(Some(self.horizon));
@@ -226,7 +227,7 @@ impl Reader {
 
     /// Counts the hidden rows between `from` and the sweep's new position. A short page alone is no
     /// proof, because the instance may cap pages and rows change between its count and its page.
-    async fn count_hidden(&mut self, from: Cut, evidence: &Evidence) -> usize {
+    async fn count_hidden(&mut self, from: RowBoundary, evidence: &Evidence) -> usize {
         let (&Evidence { limit, rows, count, .. }, to) = (evidence, self.sweep.from.clone());
         let expected = count.map_or(limit, |count| count.min(limit));
         let checked = Some((from.clone(), rows, count));
@@ -236,7 +237,7 @@ impl Reader {
         }
         self.last_checked = checked;
         let counted = self.counted_until.filter(|until| *until >= from.second());
-        let passed = Window { from: counted.map_or(from, Cut::End), to };
+        let passed = Window { from: counted.map_or(from, RowBoundary::End), to };
         let terms = passed.terms(&self.table.time_column, &self.table.id_column);
         let unconfirmed = count.map_or(0, |_| expected - rows);
         page::hidden_rows(&self.client, &self.table, &terms, limit).await.unwrap_or(unconfirmed)
@@ -244,7 +245,7 @@ impl Reader {
 
     /// Updates the omissions, and logs each kind once.
     fn note(&self, update: impl FnOnce(&mut Omissions)) {
-        self.standing.send_modify(|Standing { omissions, .. }| {
+        self.standing.send_modify(|ReadStatus { omissions, .. }| {
             let before = omissions.findings(&self.table);
             update(omissions);
             for finding in omissions.findings(&self.table) {
@@ -260,7 +261,7 @@ impl Reader {
     async fn vetted_page(&mut self) -> Result<Option<(Window, Page)>, Error> {
         let mut backoff = self.client.connection.retries.begin();
         while let Some((window, page)) = self.page().await? {
-            let is_due = self.vetted.is_none_or(|at| at.elapsed() > VETTING_HOLDS);
+            let is_due = self.vetted.is_none_or(|at| at.elapsed() > VALIDATION_TTL);
             let Some(witness) = page.rows.iter().find(|row| is_due && is_literal(&row.cursor.id))
             else {
                 return Ok(Some((window, page)));
@@ -278,9 +279,9 @@ impl Reader {
 
     async fn page(&mut self) -> Result<Option<(Window, Page)>, Error> {
         let (mut backoff, mut is_repeat) = (self.client.connection.retries.begin(), false);
-        let needed = if let Verdict::NeedsLimit(limit) = self.verdict { limit } else { 1 };
+        let needed = if let PageOutcome::NeedsLimit(limit) = self.verdict { limit } else { 1 };
         while let Some(window) = self.sweep.window() {
-            let ask = Ask { limit: self.ask.limit.max(needed), ..self.ask };
+            let ask = PageRequest { limit: self.ask.limit.max(needed), ..self.ask };
             let fetched = match page::fetch(&self.client, &self.table, &window, ask).await {
                 Err(Fault::TooLarge) if ask.limit == 1 => {
                     page::oversized(&self.client, &self.table, &window).await
@@ -298,7 +299,7 @@ impl Reader {
                 Err(fault) => fault,
             };
             let is_slow = matches!(fault, Fault::Overlong(_) | Fault::Cancelled(_));
-            if is_slow && ask.counts && self.verdict == Verdict::Advanced {
+            if is_slow && ask.counts && self.verdict == PageOutcome::Advanced {
                 // The count may be what is slow, and a page with rows needs no count.
                 (self.ask.counts, self.spares_counts) = (false, true);
             } else if self.ask_for_less(&fault, ask.limit > needed, is_repeat) {

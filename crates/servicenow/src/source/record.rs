@@ -9,7 +9,7 @@ use highwater_connector::{
 
 use super::feeds::{Feed, deleted_id};
 use super::offset::Offset;
-use super::page::Placed;
+use super::page::PositionedRow;
 use super::schema::{NAMESPACE, RowSchema, structure};
 use super::table::Table;
 use crate::clock::Second;
@@ -57,7 +57,7 @@ impl Records {
     pub(super) fn make(
         &mut self,
         feed: Feed,
-        row: &Placed,
+        row: &PositionedRow,
         offset: Offset,
         repeats_from: Second,
     ) -> Result<ValueRecord, Error> {

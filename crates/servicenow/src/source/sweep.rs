@@ -6,7 +6,7 @@
 //! nothing about later rows. Only the count taken before access rules can prove that no rows
 //! follow.
 
-use super::window::{Cut, Window};
+use super::window::{RowBoundary, Window};
 use crate::clock::Second;
 use crate::error::Error;
 
@@ -30,12 +30,12 @@ pub(super) struct Evidence {
     /// Number of rows in the window before the limit and access rules, if a count was requested.
     pub(super) count: Option<usize>,
     /// The position up to which the page's rows reach.
-    pub(super) reach: Option<Cut>,
+    pub(super) reach: Option<RowBoundary>,
 }
 
 /// The result of evaluating a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum PageOutcome {
     /// Part or all of the window has been read.
     Advanced,
     /// The page proves nothing without a count.
@@ -49,9 +49,9 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 pub(super) struct Sweep {
     /// The position before which everything has been read.
-    pub(super) from: Cut,
+    pub(super) from: RowBoundary,
     /// A stack of window ends: the horizon, then the ends of split windows, with the nearest last.
-    ends: Vec<Cut>,
+    ends: Vec<RowBoundary>,
     /// The trusted page size: [`TRUSTED_PAGE`], or the largest page returned if that is larger.
     trusted: usize,
     /// Maximum window width in seconds, set once a query has been cancelled.
@@ -61,8 +61,8 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    pub(super) fn new(from: Cut, horizon: Second) -> Self {
-        let end = (from.next_second() <= horizon).then_some(Cut::End(horizon));
+    pub(super) fn new(from: RowBoundary, horizon: Second) -> Self {
+        let end = (from.next_second() <= horizon).then_some(RowBoundary::End(horizon));
         Self {
             from,
             ends: end.into_iter().collect(),
@@ -76,7 +76,8 @@ impl Sweep {
     pub(super) fn window(&self) -> Option<Window> {
         let end = self.ends.last()?;
         let last = self.width.map(|width| self.from.next_second().plus(width - 1));
-        let to = last.filter(|last| *last < end.second()).map_or_else(|| end.clone(), Cut::End);
+        let to =
+            last.filter(|last| *last < end.second()).map_or_else(|| end.clone(), RowBoundary::End);
         Some(Window { from: self.from.clone(), to })
     }
 
@@ -103,7 +104,11 @@ impl Sweep {
         }
     }
 
-    pub(super) fn take(&mut self, window: Window, evidence: Evidence) -> Result<Verdict, Error> {
+    pub(super) fn take(
+        &mut self,
+        window: Window,
+        evidence: Evidence,
+    ) -> Result<PageOutcome, Error> {
         let Evidence { limit, rows, count, reach } = evidence;
         self.trusted = self.trusted.max(rows);
         // Rows can change between the instance's count and its page, so rely on the count only if
@@ -114,12 +119,12 @@ impl Sweep {
                 self.from = reach;
                 self.ends.truncate(1);
             }
-            (None, None) => return Ok(Verdict::Uncounted),
+            (None, None) => return Ok(PageOutcome::Uncounted),
             (None, Some(count)) if count <= limit.min(self.trusted) => self.pass(window),
             (None, Some(count)) => return self.halve(window, count, limit),
         }
         self.widen(rows == 0 && count == Some(0));
-        Ok(Verdict::Advanced)
+        Ok(PageOutcome::Advanced)
     }
 
     fn pass(&mut self, window: Window) {
@@ -127,19 +132,19 @@ impl Sweep {
         self.from = window.to;
     }
 
-    fn halve(&mut self, window: Window, count: usize, limit: usize) -> Result<Verdict, Error> {
+    fn halve(&mut self, window: Window, count: usize, limit: usize) -> Result<PageOutcome, Error> {
         match window.middle() {
             Some(middle) => {
                 self.ends.push(middle);
-                Ok(Verdict::Halved)
+                Ok(PageOutcome::Halved)
             }
             None if count > LONGEST_PAGE => {
                 Err(Error::Unprovable { second: window.to.second(), count })
             }
-            None if count > limit => Ok(Verdict::NeedsLimit(count)),
+            None if count > limit => Ok(PageOutcome::NeedsLimit(count)),
             None => {
                 self.pass(window);
-                Ok(Verdict::Advanced)
+                Ok(PageOutcome::Advanced)
             }
         }
     }

@@ -16,8 +16,8 @@ use tracing::Instrument as _;
 
 use super::feeds::{Event, Feed, Feeds};
 use super::offset::{Offset, Phase, SnapshotState, resumption};
-use super::page::Placed;
-use super::reader::{Reader, Standing};
+use super::page::PositionedRow;
+use super::reader::{ReadStatus, Reader};
 use super::record::Records;
 use super::table::{Range, Table};
 use super::warnings::{self, Omissions};
@@ -55,13 +55,13 @@ struct Run {
     /// The task that runs the feeds. Dropping it aborts them.
     feeds: JoinSet<()>,
     /// The progress of the table's changes.
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<ReadStatus>,
     /// The table and progress of each feed.
-    readers: Vec<(Feed, Arc<Table>, watch::Receiver<Standing>)>,
+    readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
     config_warnings: Vec<Finding>,
     events: mpsc::Receiver<Result<Event, Error>>,
     feed: Feed,
-    page: VecDeque<Placed>,
+    page: VecDeque<PositionedRow>,
     /// The offset after the last emitted record. `stored` is the offset after the last completed
     /// page.
     emitted: Offset,
@@ -146,7 +146,7 @@ impl Run {
     }
 
     /// Returns the offset after a row of the current page.
-    fn after(&self, row: &Placed) -> Offset {
+    fn after(&self, row: &PositionedRow) -> Offset {
         let mut offset = self.emitted.clone();
         let cursor = match (self.feed, &mut offset.snapshot) {
             (Feed::Snapshot, Some(snapshot)) => {
@@ -286,7 +286,7 @@ impl SourceTask for TableTask {
     fn activity(&self) -> String {
         let name = &self.table.name;
         let Some(run) = &self.run else { return format!("Not reading {name}") };
-        let Standing { phase, read_until, .. } = run.standing.borrow().clone();
+        let ReadStatus { phase, read_until, .. } = run.standing.borrow().clone();
         let doing = match (read_until, phase) {
             (None, _) => format!("Waiting for the first page of {name}"),
             (Some(until), Phase::Backfill) => {

@@ -23,14 +23,14 @@ pub(crate) struct Cursor {
 
 /// A boundary between rows in the sort order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Cut {
+pub(crate) enum RowBoundary {
     Before(Cursor),
     After(Cursor),
     /// After all rows of a second.
     End(Second),
 }
 
-impl Cut {
+impl RowBoundary {
     /// Returns the boundary up to which all rows are read once `row` is read. Unless IDs are
     /// unique, other rows with the same ID may follow.
     pub(super) fn at(row: &Cursor, table: &Table) -> Self {
@@ -70,8 +70,8 @@ impl Cut {
 /// The rows between two cuts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Window {
-    pub(super) from: Cut,
-    pub(super) to: Cut,
+    pub(super) from: RowBoundary,
+    pub(super) to: RowBoundary,
 }
 
 impl Window {
@@ -82,27 +82,29 @@ impl Window {
             format!("{time}{side}={second}^{time}{side}{second}^OR{id}{test}{}", escaped(value))
         };
         let from = match &self.from {
-            Cut::Before(at) => inside('>', ">=", at),
-            Cut::After(at) => inside('>', ">", at),
-            Cut::End(_) => format!("{time}>={}", self.from.next_second()),
+            RowBoundary::Before(at) => inside('>', ">=", at),
+            RowBoundary::After(at) => inside('>', ">", at),
+            RowBoundary::End(_) => format!("{time}>={}", self.from.next_second()),
         };
         match &self.to {
-            Cut::Before(at) => format!("{from}^{}", inside('<', "<", at)),
-            Cut::After(at) => format!("{from}^{}", inside('<', "<=", at)),
-            Cut::End(second) => format!("{from}^{time}<={second}"),
+            RowBoundary::Before(at) => format!("{from}^{}", inside('<', "<", at)),
+            RowBoundary::After(at) => format!("{from}^{}", inside('<', "<=", at)),
+            RowBoundary::End(second) => format!("{from}^{time}<={second}"),
         }
     }
 
     /// Returns a boundary inside the window, or `None` if it cannot be split. Splits after the rows
     /// of the window's first ID if the window begins with them, otherwise by time, otherwise by ID.
-    pub(super) fn middle(&self) -> Option<Cut> {
+    pub(super) fn middle(&self) -> Option<RowBoundary> {
         let (first, last) = (self.from.next_second(), self.to.second());
         match &self.from {
-            Cut::Before(at) => Some(Cut::After(at.clone())).filter(|cut| *cut != self.to),
-            _ if first < last => Some(Cut::End(Second(first.0 + (last.0 - first.0) / 2))),
+            RowBoundary::Before(at) => {
+                Some(RowBoundary::After(at.clone())).filter(|cut| *cut != self.to)
+            }
+            _ if first < last => Some(RowBoundary::End(Second(first.0 + (last.0 - first.0) / 2))),
             from => {
                 let id = between(from.id().unwrap_or_default(), self.to.id())?;
-                Some(Cut::After(Cursor { second: last, id }))
+                Some(RowBoundary::After(Cursor { second: last, id }))
             }
         }
     }
@@ -139,8 +141,8 @@ mod tests {
 
     #[test]
     fn a_window_is_one_query() {
-        let from = Cut::After(Cursor { second: Second(1), id: "a^b".into() });
-        let terms = Window { from, to: Cut::End(Second(9)) }.terms("t", "i");
+        let from = RowBoundary::After(Cursor { second: Second(1), id: "a^b".into() });
+        let terms = Window { from, to: RowBoundary::End(Second(9)) }.terms("t", "i");
         assert_eq!(terms.replace("1970-01-01 00:00:0", ""), "t>=1^t>1^ORi>a^^b^t<=9");
     }
 

@@ -1,6 +1,6 @@
 //! Migration from Confluent's connectors: the translation, and the check after the cut-over.
 
-use highwater_connector::{Fate, SinkConnector as _, SourceConnector as _, Translation};
+use highwater_connector::{PropertyOutcome, SinkConnector as _, SourceConnector as _, Translation};
 use highwater_servicenow::ServiceNowSink;
 use highwater_servicenow::confluent::translate;
 use highwater_servicenow::cutover::Check;
@@ -30,7 +30,7 @@ async fn a_translated_source_begins_a_margin_before_the_last_poll() {
     });
     let (new, world) = (translated(old, Some("2026-01-01T00:00:00Z")), World::new(1));
     let told: Vec<_> = new.report.iter().map(|line| (&*line.key, line.fate)).collect();
-    assert_eq!(told, [("confluent.license", Fate::Dropped)]);
+    assert_eq!(told, [("confluent.license", PropertyOutcome::Dropped)]);
     world.fill(1_000, 1, "open");
     let mut source = Source::new(&world, "");
     source.properties = new.config;
@@ -48,7 +48,7 @@ fn cloud_source_tables_become_aliases_and_queries_need_manual_work() {
     });
     let (new, mut source) = (translated(old, None), Source::new(&World::new(1), ""));
     assert_eq!(
-        (&*new.config["snow.tables"], &*new.with(Fate::Manual).next().unwrap().key),
+        (&*new.config["snow.tables"], &*new.with(PropertyOutcome::Manual).next().unwrap().key),
         ("t1,t2", "table2.pagination.query")
     );
     source.properties = new.config;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_connector::{ExactlyOnce, OffsetChange, OffsetVerdict, SourceConnector as _};
+use highwater_connector::{ExactlyOnce, OffsetChange, OffsetDecision, SourceConnector as _};
 use proptest::prelude::*;
 use serde_json::{from_value, json};
 
@@ -98,7 +98,7 @@ async fn offset_moves_back_freely_forward_with_allow_skip_never_to_the_future() 
         let change = OffsetChange { current, wanted: from_value(wanted).unwrap(), allow_skip };
         let verdict =
             source.connector.check_offset_change(&source.config(), &change).await.unwrap();
-        assert_eq!(matches!(verdict, OffsetVerdict::Accepted(_)), is_accepted, "{change:?}");
+        assert_eq!(matches!(verdict, OffsetDecision::Accepted(_)), is_accepted, "{change:?}");
     }
 }
 

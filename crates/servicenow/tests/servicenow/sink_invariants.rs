@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use crate::sink_rig::{REPORTED, Sink, id};
-use crate::world::{OAUTH, Verdict, World, breaks, holds, wait};
+use crate::world::{CaseResult, OAUTH, World, breaks, holds, wait};
 
 const ROWS: usize = 8;
 pub(crate) const CORRELATED: &str = "snow.sink.create.ambiguous.behavior=correlation_lookup; snow.sink.correlation.field=correlation_id";
@@ -86,8 +86,8 @@ impl Schedule {
         &self,
         world: &World,
         sink: &mut Sink,
-        look: impl Fn(&Sink) -> Verdict,
-    ) -> Verdict {
+        look: impl Fn(&Sink) -> CaseResult,
+    ) -> CaseResult {
         sink.start(1).await?;
         for (before, after, tasks) in &self.crashes {
             sink.put().await?;
@@ -116,7 +116,7 @@ fn effects(world: &World) -> Vec<usize> {
         .collect()
 }
 
-async fn is_in_order(schedule: Schedule, keys: &str) -> Verdict {
+async fn is_in_order(schedule: Schedule, keys: &str) -> CaseResult {
     let (world, mut sink) = schedule.updates(keys);
     schedule.play(&world, &mut sink, |_| Ok(())).await?;
     let lane = |number: &usize| {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use highwater_connector::{
     ConnectorError, ErrorKind, Header, LogRecord, Receipt, Retry, SchemaAndValue,
-    SinkConnector as _, SinkContext, SinkOffsets, SinkRecord, SinkTask, SinkTrouble,
+    SinkConnector as _, SinkContext, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
     TopicPartition, Value,
 };
 use highwater_servicenow::ServiceNowSink;
@@ -18,7 +18,7 @@ use crate::world::{World, properties, wait};
 pub(crate) const REPORTED: &str = "behavior.on.api.errors=log; reporter.error.topic=errors";
 
 #[derive(Default)]
-pub(crate) struct Desk {
+pub(crate) struct TestSinkContext {
     pub(crate) receipts: Mutex<Vec<Receipt>>,
     /// The dead letters. `None` without a dead-letter topic.
     pub(crate) dead_letters: Mutex<Option<Vec<LogRecord>>>,
@@ -26,7 +26,7 @@ pub(crate) struct Desk {
 }
 
 #[async_trait]
-impl SinkContext for Desk {
+impl SinkContext for TestSinkContext {
     fn rewind(&self, _: &TopicPartition, _: i64) {}
 
     fn request_commit(&self) {}
@@ -56,7 +56,7 @@ impl SinkContext for Desk {
 pub(crate) struct Sink {
     world: World,
     keys: String,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) desk: Arc<TestSinkContext>,
     pub(crate) topic: Vec<SinkRecord>,
     pub(crate) committed: SinkOffsets,
     /// The running tasks, each with its read positions.
@@ -160,7 +160,7 @@ impl Sink {
             self.put().await?;
             wait(5_000).await;
             self.commit().await?;
-            if let Some(SinkTrouble::Failed(error)) =
+            if let Some(SinkFailure::Failed(error)) =
                 self.tasks.iter().find_map(|(task, _)| task.trouble())
             {
                 self.revoke().await?;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::source_rig::{Log, PAGE, Run, Source, cell, cursor, cursor_of, start_at};
 use crate::source_schedule::{JOINED, LATENCY_MS, Schedule, Step, TABLES, is_owed, schedules};
-use crate::world::{Meddler, Verdict, World, breaks, holds, metric, wait};
+use crate::world::{CaseResult, ResponseHook, World, breaks, holds, metric, wait};
 
 async fn played(schedule: &Schedule) -> (World, Source) {
     let world = World::new(schedule.seed);
@@ -32,7 +32,7 @@ fn is_delivered(row: &Row, records: &[ValueRecord]) -> bool {
     last.is_some_and(|record| row.iter().all(|(column, value)| cell(record, column) == &**value))
 }
 
-async fn is_complete(schedule: &Schedule, world: World) -> Verdict {
+async fn is_complete(schedule: &Schedule, world: World) -> CaseResult {
     let source = schedule.play(&world, "").await;
     for table in TABLES {
         let records = records(&source, table);
@@ -50,7 +50,7 @@ fn i1_every_visible_row_arrives_in_its_last_state() {
 
 /// Replaces the total count with the number of returned rows, so that the source mistakes a short
 /// page for the end.
-fn naive() -> Meddler {
+fn naive() -> ResponseHook {
     Box::new(|_, response| {
         let Ok(body) = serde_json::from_slice::<Value>(response.body()) else { return };
         let Some(rows) = body["result"].as_array() else { return };
@@ -83,7 +83,7 @@ fn i2_offsets_never_go_back_nor_ahead_and_records_are_in_order() {
     });
 }
 
-fn none_twice(emitted: impl IntoIterator<Item = String>) -> Verdict {
+fn none_twice(emitted: impl IntoIterator<Item = String>) -> CaseResult {
     let mut seen = BTreeSet::new();
     let repeated = emitted.into_iter().find(|it| !seen.insert(it.clone()));
     prop_assert_eq!(repeated, None, "repeated without a restart");
@@ -129,7 +129,7 @@ fn crashing() -> impl Strategy<Value = Schedule> {
     })
 }
 
-fn nothing_goes_back(runs: &[Run]) -> Verdict {
+fn nothing_goes_back(runs: &[Run]) -> CaseResult {
     let stored = runs.iter().flat_map(|run| &run.stored).map(|(_, offset)| cursor_of(offset));
     prop_assert!(stored.is_sorted());
     let mut newest = BTreeMap::new();
@@ -147,7 +147,7 @@ fn version(record: &ValueRecord) -> String {
 }
 
 /// Checks that each run repeats only the overlap and the page after its stored offset.
-fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> Verdict {
+fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> CaseResult {
     let mut seen = BTreeSet::new();
     for run in runs {
         let from = run.from.as_ref().map(|from| cursor_of(from).0);
@@ -163,7 +163,7 @@ fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> Verdict {
 
 /// Applies the filter of a data stream, which remembers identities back to `repeats_from` plus
 /// `forgetfulness`. Each row version must pass exactly once.
-fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> Verdict {
+fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> CaseResult {
     let (mut remembered, mut all, mut passed) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for record in runs.iter().flat_map(|run| &run.records) {
         let hw = record.hw.as_ref().unwrap();
@@ -207,7 +207,7 @@ fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
         schedule.steps.retain(|step| !matches!(step, Step::Crash { .. }));
         let (emitted, remembered) = (Arc::new(Mutex::new(Vec::new())), Mutex::new(VecDeque::new()));
         let naive = emitted.clone();
-        let tap: Meddler = Box::new(move |uri, response| {
+        let tap: ResponseHook = Box::new(move |uri, response| {
             let body: Value = serde_json::from_slice(response.body()).unwrap();
             let rows = body["result"]
                 .as_array()

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 pub(crate) type Properties = BTreeMap<String, String>;
 
 /// A hook that can modify the instance's responses.
-pub(crate) type Meddler = Box<dyn Fn(&str, &mut Response<Bytes>) + Send + Sync>;
+pub(crate) type ResponseHook = Box<dyn Fn(&str, &mut Response<Bytes>) + Send + Sync>;
 
 pub(crate) const OAUTH: &str =
     "snow.auth.type=oauth2; snow.oauth.client.id=client-id; snow.oauth.client.secret=client-sesame";
@@ -36,7 +36,7 @@ pub(crate) fn properties(text: &str) -> Properties {
 
 struct Line {
     simulator: Simulator,
-    meddler: Meddler,
+    meddler: ResponseHook,
     asked: Arc<Notify>,
 }
 
@@ -66,7 +66,7 @@ impl World {
         Self::meddled(seed, Box::new(|_, _| {}))
     }
 
-    pub(crate) fn meddled(seed: u64, meddler: Meddler) -> Self {
+    pub(crate) fn meddled(seed: u64, meddler: ResponseHook) -> Self {
         let (simulator, asked) = (Simulator::new(seed), Arc::default());
         let line = Line { simulator: simulator.clone(), meddler, asked: Arc::clone(&asked) };
         Self { simulator, instances: Instances::over(Arc::new(line)), asked }
@@ -130,13 +130,13 @@ pub(crate) fn cases(salt: u64) -> ProptestConfig {
     }
 }
 
-pub(crate) type Verdict = Result<(), TestCaseError>;
+pub(crate) type CaseResult = Result<(), TestCaseError>;
 
 /// Checks an invariant against random schedules, with a seed specific to the invariant.
 pub(crate) fn holds<S: Strategy>(
     invariant: u64,
     schedules: S,
-    check: impl AsyncFn(S::Value) -> Verdict,
+    check: impl AsyncFn(S::Value) -> CaseResult,
 ) {
     let run = TestRunner::new(cases(invariant)).run(&schedules, |it| on_paused_clock(check(it)));
     run.unwrap_or_else(|failure| panic!("I{invariant}: {failure:?}"));
@@ -146,7 +146,7 @@ pub(crate) fn holds<S: Strategy>(
 pub(crate) fn breaks<S: Strategy>(
     reason: &str,
     schedules: S,
-    check: impl AsyncFn(S::Value) -> Verdict,
+    check: impl AsyncFn(S::Value) -> CaseResult,
 ) {
     let config = ProptestConfig { cases: 2_000, max_shrink_iters: 0, ..cases(0) };
     let run = TestRunner::new(config).run(&schedules, |it| on_paused_clock(check(it)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{
-    Fact, LogRecord, SinkContext, SinkOffsets, SinkProgress, SinkRecord, SinkTask, SinkTrouble,
+    Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask,
     TopicPartition,
 };
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -317,10 +317,10 @@ impl SinkTask for SqlSinkTask {
         Ok(accepted.iter().filter_map(durable).collect())
     }
 
-    fn trouble(&self) -> Option<SinkTrouble> {
+    fn trouble(&self) -> Option<SinkFailure> {
         let ended = self.run.as_ref().filter(|run| run.writer.is_finished());
         let ended = ended.map(|_| retry(code::INTERRUPTED, "the writer ended unexpectedly"));
-        self.progress.borrow().failure.clone().or(ended).map(SinkTrouble::Failed)
+        self.progress.borrow().failure.clone().or(ended).map(SinkFailure::Failed)
     }
 
     fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {

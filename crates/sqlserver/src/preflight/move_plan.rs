@@ -1,8 +1,8 @@
 //! Checks and plans an operator's move of the offset (rule P8).
 
 use highwater_connector::{
-    ConnectorError, ErrorKind, MovePlan, MoveTarget, OffsetChange, OffsetVerdict, Position as _,
-    RecordCount, Redelivery, Repeats, SourceOffset,
+    ConnectorError, ErrorKind, MovePlan, MoveTarget, OffsetChange, OffsetDecision, Position as _,
+    RecordCount, Redelivery, RedeliveryCount, SourceOffset,
 };
 
 use super::instances::{choose, cleaned};
@@ -15,8 +15,8 @@ use crate::settings::{Settings, SnapshotMode};
 
 const HOW: &str = "specify the commit LSN of the last transaction that is to count as delivered";
 
-pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<OffsetVerdict> {
-    let Some(wanted) = &change.wanted else { return Ok(OffsetVerdict::Accepted(None)) };
+pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<OffsetDecision> {
+    let Some(wanted) = &change.wanted else { return Ok(OffsetDecision::Accepted(None)) };
     let current = change.current.as_ref();
     let checked = async {
         let offset =
@@ -32,9 +32,9 @@ pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<
         }
     };
     match checked.await {
-        Ok(offset) => Ok(OffsetVerdict::Accepted(offset.map(|it| it.offset()))),
+        Ok(offset) => Ok(OffsetDecision::Accepted(offset.map(|it| it.offset()))),
         Err(ConnectorError { kind: ErrorKind::Position, what, remedy, .. }) => {
-            Ok(OffsetVerdict::Refused { what, remedy })
+            Ok(OffsetDecision::Refused { what, remedy })
         }
         Err(error) => Err(error),
     }
@@ -131,7 +131,7 @@ pub(crate) async fn plan(
         plan.effects.extend(start.map(|it| format!("{table} has changes only from LSN {it} on.")));
     }
     let first = to.lsn.next().sortable();
-    plan.again = Repeats::InLog(Box::new(move |record| match record.hw.lane {
+    plan.again = RedeliveryCount::InLog(Box::new(move |record| match record.hw.lane {
         None => Redelivery::Unrelated,
         // An inferred DDL record has a longer position.
         Some(_) if record.hw.position.len() != first.len() => Redelivery::Unrelated,

@@ -5,7 +5,7 @@ use highwater_cdc::snapshot::Signal;
 use highwater_cdc::task::journal::Mark;
 use highwater_cdc::task::request::{Arguments, cancellation, invalid, table_named};
 use highwater_connector::{
-    CONNECTOR_NAME, Order, Outcome, OwnRecord, SideTopics, SourceOffset, start_over_remedy,
+    CONNECTOR_NAME, OperatorAction, Outcome, OwnRecord, SideTopics, SourceOffset, start_over_remedy,
 };
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ use crate::server::sql;
 use crate::settings::{Settings, SnapshotMode, check_condition};
 
 /// Plans the orders `snapshot` and `snapshot-cancel`. Returns `None` for any other.
-pub(crate) async fn order(settings: &Settings, order: &Order) -> Result<Option<Outcome>> {
+pub(crate) async fn order(settings: &Settings, order: &OperatorAction) -> Result<Option<Outcome>> {
     if !["snapshot", "snapshot-cancel"].contains(&order.name.as_str()) {
         return Ok(None);
     }

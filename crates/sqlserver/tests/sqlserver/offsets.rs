@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use highwater_cdc::encode::JSON_CONVERTER;
 use highwater_connector::{
-    Config, ConnectorError, Generation, MoveTarget, OffsetChange, OffsetVerdict, OwnRecord,
+    Config, ConnectorError, Generation, MoveTarget, OffsetChange, OffsetDecision, OwnRecord,
     RecordCount, SourceConnector as _, SourceItem, SourceOffset, SourceRecord, Start, TaskStore,
 };
 use highwater_sqlserver::{SqlServerConnector, code};
@@ -178,7 +178,7 @@ async fn a_move_counts_what_it_skips_and_is_refused_outside_the_history() {
         OffsetChange { current: start.cloned(), wanted: Some(end.clone()), allow_skip: false };
     let verdict = connector.check_offset_change(config, &change).await.unwrap();
     assert!(
-        matches!(verdict, OffsetVerdict::Refused { remedy, .. } if remedy.contains("--allow-skip"))
+        matches!(verdict, OffsetDecision::Refused { remedy, .. } if remedy.contains("--allow-skip"))
     );
     let ahead = MoveTarget::Position("ffffffff:00000000:0001".to_owned());
     assert!(connector.plan_move(config, start, &ahead).await.unwrap_err().what.contains("ends at"));

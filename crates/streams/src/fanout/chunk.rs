@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::format::batch::{Batch, Piece};
 use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
-use crate::pipeline::processor::{Needed, Outcome, Processor};
+use crate::pipeline::processor::{Outcome, Processor, RequiredTable};
 use crate::pipeline::transaction::{Extent, Transactions};
 use crate::resource::qos::OnGone;
 use crate::source::cursor::{Cursor, Interruption};
@@ -27,12 +27,12 @@ pub(crate) struct Chunk {
     pub(crate) suppressed: u64,
     /// The read state after this chunk, or the reason to close. Records before an error are
     /// complete and are still sent.
-    pub(crate) next: Result<Arc<Reading>, CloseReason>,
+    pub(crate) next: Result<Arc<ReadState>, CloseReason>,
 }
 
 /// The read state that determines the next chunk.
 #[derive(Clone)]
-pub(crate) struct Reading {
+pub(crate) struct ReadState {
     pub(crate) cursor: Cursor,
     pub(crate) processor: Processor,
     pub(crate) on_gone: OnGone,
@@ -43,7 +43,7 @@ pub(crate) struct Reading {
     pub(crate) tables: Option<(String, Arc<SchemaTopic>)>,
 }
 
-impl Reading {
+impl ReadState {
     /// Returns true if two readings in the same fan-out group will produce the same chunks.
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -161,8 +161,12 @@ impl Reading {
         Ok(())
     }
 
-    async fn describe(&mut self, needed: &Needed, batch: &mut Batch) -> Result<(), CloseReason> {
-        let Needed { key, server } = needed;
+    async fn describe(
+        &mut self,
+        needed: &RequiredTable,
+        batch: &mut Batch,
+    ) -> Result<(), CloseReason> {
+        let RequiredTable { key, server } = needed;
         let tables = self.tables(server).await?;
         let table = tables.get(key, self.cursor.limits.table_wait).await;
         let table = table

@@ -17,15 +17,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::chunk::{Chunk, Reading};
+use super::chunk::{Chunk, ReadState};
 use super::log_status::LogStatusCache;
 use crate::pipeline::stream_context::StreamContext;
-use crate::position::query::{ConnectionRequest, Sending};
+use crate::position::query::{ConnectionRequest, TransactionDelivery};
 use crate::resource::qos::{OnGone, QualityOfService};
 
-/// Cache size in bytes per connection beyond the first. `KEPT_MOST` is the upper limit.
-const KEPT_EACH: usize = 2 << 20;
-const KEPT_MOST: usize = 32 << 20;
+/// Cache size in bytes per connection beyond the first. `MAX_CACHE_BYTES` is the upper limit.
+const CACHE_BYTES_PER_CONNECTION: usize = 2 << 20;
+const MAX_CACHE_BYTES: usize = 32 << 20;
 /// Estimated memory of a chunk in bytes, excluding its text.
 const OVERHEAD: usize = 4 << 10;
 /// The idle time of a trail after which the cache is emptied.
@@ -34,16 +34,16 @@ const QUIET: Duration = Duration::from_secs(2);
 /// The key of a fan-out group: everything besides the stream and position that determines a
 /// connection's output.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct FanoutKey {
     topic: (Uuid, i32),
     /// The leader epoch when the connection opened. Truncation raises the epoch, so later
     /// connections never share chunks read before it.
     leader_epoch: Option<i32>,
     sight: Option<Sight>,
-    asked: (QualityOfService, Sending, OnGone),
+    asked: (QualityOfService, TransactionDelivery, OnGone),
 }
 
-impl Terms {
+impl FanoutKey {
     pub(crate) fn of(
         context: &StreamContext,
         request: &ConnectionRequest,
@@ -59,57 +59,61 @@ impl Terms {
     }
 }
 
-/// The connections with equal `Terms`. Each holds one reference, so the reference count is the
+/// The connections with equal `FanoutKey`. Each holds one reference, so the reference count is the
 /// number of connections.
 pub(crate) struct FanoutGroup {
-    pub(crate) terms: Terms,
+    pub(crate) terms: FanoutKey,
     pub(crate) log_status: LogStatusCache,
-    shelf: Mutex<Shelf>,
+    shelf: Mutex<ChunkCache>,
 }
 
 /// A chunk that is built or being built. Dropping the last reference cancels the work.
-pub(crate) struct Coming {
-    pub(crate) from: Arc<Reading>,
+pub(crate) struct PendingChunk {
+    pub(crate) from: Arc<ReadState>,
     /// Resolves to `None` if the task was aborted or panicked.
     pub(crate) chunk: Shared<BoxFuture<'static, Option<Arc<Chunk>>>>,
 }
 
 #[derive(Default)]
-struct Shelf {
+struct ChunkCache {
     /// The live chunks, by start offset.
-    known: BTreeMap<i64, Vec<Weak<Coming>>>,
+    known: BTreeMap<i64, Vec<Weak<PendingChunk>>>,
     /// The number of insertions left before dead entries are removed from `known`.
     until_sweep: usize,
     /// The most recent chunks, each with its size in bytes.
-    kept: VecDeque<(Arc<Coming>, usize)>,
+    kept: VecDeque<(Arc<PendingChunk>, usize)>,
     bytes: usize,
 }
 
 impl FanoutGroup {
-    pub(crate) fn new(terms: Terms) -> Arc<Self> {
+    pub(crate) fn new(terms: FanoutKey) -> Arc<Self> {
         Arc::new(Self { terms, log_status: LogStatusCache::default(), shelf: Mutex::default() })
     }
 
     /// Returns the next chunk for a connection at `from`, and starts building it if no matching
     /// chunk exists.
-    pub(crate) fn next(self: &Arc<Self>, from: &Arc<Reading>) -> Arc<Coming> {
+    pub(crate) fn next(self: &Arc<Self>, from: &Arc<ReadState>) -> Arc<PendingChunk> {
         let mut shelf = self.shelf.lock();
         let known = shelf.known.get(&from.cursor.next()).into_iter().flatten().rev();
         let found = known.filter_map(Weak::upgrade).find(|it| it.serves(from));
         found.unwrap_or_else(|| shelf.note(Arc::new_cyclic(|own| self.begin(from, own.clone()))))
     }
 
-    fn begin(self: &Arc<Self>, from: &Arc<Reading>, own: Weak<Coming>) -> Coming {
+    fn begin(self: &Arc<Self>, from: &Arc<ReadState>, own: Weak<PendingChunk>) -> PendingChunk {
         let mut task = JoinSet::new();
         task.spawn(make(Arc::downgrade(self), from.clone(), own));
         let chunk = async move { task.join_next().await?.ok() };
-        Coming { from: from.clone(), chunk: chunk.boxed().shared() }
+        PendingChunk { from: from.clone(), chunk: chunk.boxed().shared() }
     }
 }
 
-async fn make(group: Weak<FanoutGroup>, from: Arc<Reading>, own: Weak<Coming>) -> Arc<Chunk> {
+async fn make(
+    group: Weak<FanoutGroup>,
+    from: Arc<ReadState>,
+    own: Weak<PendingChunk>,
+) -> Arc<Chunk> {
     let meeting = |end| group.upgrade()?.shelf.lock().last_beginning(from.cursor.next(), end);
-    let mut reading = Box::pin(Reading::clone(&from).read(|end| meeting(end).unwrap_or(end)));
+    let mut reading = Box::pin(ReadState::clone(&from).read(|end| meeting(end).unwrap_or(end)));
     let chunk = match timeout(QUIET, &mut reading).await {
         Ok(chunk) => chunk,
         Err(_) => {
@@ -119,25 +123,26 @@ async fn make(group: Weak<FanoutGroup>, from: Arc<Reading>, own: Weak<Coming>) -
             reading.await
         }
     };
-    let room = KEPT_MOST.min(group.strong_count().saturating_sub(1) * KEPT_EACH);
+    let room =
+        MAX_CACHE_BYTES.min(group.strong_count().saturating_sub(1) * CACHE_BYTES_PER_CONNECTION);
     if let Some(group) = group.upgrade() {
         group.shelf.lock().keep(&own, chunk.bytes + OVERHEAD, room);
     }
     Arc::new(chunk)
 }
 
-impl Coming {
+impl PendingChunk {
     /// Returns true if this chunk can be used for `from`. A failed chunk is not reused, so that the
     /// read is retried.
-    fn serves(&self, from: &Reading) -> bool {
+    fn serves(&self, from: &ReadState) -> bool {
         let is_good = |chunk: Arc<Chunk>| chunk.next.is_ok();
         self.from.stands_with(from)
             && self.chunk.clone().now_or_never().is_none_or(|made| made.is_some_and(is_good))
     }
 }
 
-impl Shelf {
-    fn note(&mut self, coming: Arc<Coming>) -> Arc<Coming> {
+impl ChunkCache {
+    fn note(&mut self, coming: Arc<PendingChunk>) -> Arc<PendingChunk> {
         self.known.entry(coming.from.cursor.next()).or_default().push(Arc::downgrade(&coming));
         self.until_sweep = self.until_sweep.checked_sub(1).unwrap_or_else(|| self.sweep());
         coming
@@ -155,7 +160,7 @@ impl Shelf {
         Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }
 
-    fn keep(&mut self, coming: &Weak<Coming>, weight: usize, room: usize) {
+    fn keep(&mut self, coming: &Weak<PendingChunk>, weight: usize, room: usize) {
         let Some(coming) = coming.upgrade() else { return };
         self.kept.push_back((coming, weight));
         self.bytes += weight;

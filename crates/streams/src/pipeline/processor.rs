@@ -16,7 +16,7 @@ use crate::format::close_reason::CloseReason;
 use crate::format::data_record::{DataRecord, TransactionInfo};
 use crate::format::gap::Gap;
 use crate::format::oversize;
-use crate::position::query::Sending;
+use crate::position::query::TransactionDelivery;
 use crate::resource::encoding::Encoding;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::decode;
@@ -33,7 +33,7 @@ pub(crate) enum Outcome {
     Passed,
     /// The table description is needed first. No state changed; offer the record again after
     /// [`Processor::describe`].
-    NeedsTable(Needed),
+    NeedsTable(RequiredTable),
     /// The end of the record's transaction is needed first. Offer the record again after
     /// [`Processor::learn`].
     NeedsEnd(Extent),
@@ -43,7 +43,7 @@ pub(crate) enum Outcome {
 
 /// A table description that a record needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Needed {
+pub(crate) struct RequiredTable {
     pub(crate) key: TableKey,
     /// The name of the server whose schema topic holds the description.
     pub(crate) server: String,
@@ -60,7 +60,7 @@ pub(crate) struct Processor {
     /// The tables already described in the current batch.
     described: BTreeMap<String, Arc<TableDescription>>,
     held: Option<Held>,
-    sending: Sending,
+    sending: TransactionDelivery,
     transactions: Transactions,
 }
 
@@ -70,7 +70,7 @@ impl Processor {
         qos: QualityOfService,
         dedup: DedupState,
     ) -> Self {
-        let (sending, transactions) = (Sending::AsTheyCome, Transactions::default());
+        let (sending, transactions) = (TransactionDelivery::AsTheyCome, Transactions::default());
         Self {
             context: context.into(),
             qos,
@@ -83,7 +83,7 @@ impl Processor {
         }
     }
 
-    pub(crate) fn sending(self, sending: Sending) -> Self {
+    pub(crate) fn sending(self, sending: TransactionDelivery) -> Self {
         Self { sending, ..self }
     }
 
@@ -106,7 +106,7 @@ impl Processor {
     }
 
     fn reads_ahead(&self) -> bool {
-        self.context.counts || self.sending == Sending::Whole
+        self.context.counts || self.sending == TransactionDelivery::Whole
     }
 
     /// Returns the position after the last processed record. Returns None if an earlier record is
@@ -199,7 +199,7 @@ impl Processor {
     ///
     /// # Errors
     /// Never fails in practice, because the held record was already decoded once.
-    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
+    pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<RequiredTable>, CloseReason> {
         match self.held.take() {
             Some(held) => self.release(held, out),
             None => Ok(None),
@@ -245,7 +245,9 @@ impl Processor {
         let is_followed = self.reads_ahead() && !duplicate;
         let is_shown = self.context.shows(change);
         if is_followed {
-            if self.transactions.are_cut_by(&change.hw) && self.sending == Sending::Whole {
+            if self.transactions.are_cut_by(&change.hw)
+                && self.sending == TransactionDelivery::Whole
+            {
                 out.add(&Gap::Cut.record(self.encoding()));
             }
             self.transactions.late_end(&change.hw, is_shown).inspect(|last| self.commit(last, out));
@@ -302,7 +304,7 @@ impl Processor {
 
     fn commit(&self, last: &Hw, out: &mut Batch) {
         // Released clients close the transaction at a GAP, and reject a COMMIT that follows directly.
-        if self.sending == Sending::Whole && !self.transactions.ends_in_gap(last) {
+        if self.sending == TransactionDelivery::Whole && !self.transactions.ends_in_gap(last) {
             out.add(&transaction::commit(last, self.shown(last), self.encoding()));
         }
     }
@@ -345,7 +347,11 @@ impl Processor {
     }
 
     /// Emits the held delete on its own, marked as one half of a key change.
-    fn release(&mut self, held: Held, out: &mut Batch) -> Result<Option<Needed>, CloseReason> {
+    fn release(
+        &mut self,
+        held: Held,
+        out: &mut Batch,
+    ) -> Result<Option<RequiredTable>, CloseReason> {
         let delete = self.decode(&held.record)?;
         if let Some(needed) = self.needed(&delete) {
             self.held = Some(held);
@@ -383,10 +389,10 @@ impl Processor {
     }
 
     /// Returns the table description that must be sent before the record, if any.
-    fn needed(&self, change: &ChangeEvent<'_>) -> Option<Needed> {
+    fn needed(&self, change: &ChangeEvent<'_>) -> Option<RequiredTable> {
         let (table, version) = change.table_key().filter(|key| self.must_describe(*key))?;
         let server = change.server().unwrap_or(&self.context.source.topic).to_owned();
-        Some(Needed { key: TableKey { table: table.to_owned(), version }, server })
+        Some(RequiredTable { key: TableKey { table: table.to_owned(), version }, server })
     }
 
     fn must_describe(&self, (table, version): (&str, u32)) -> bool {

@@ -35,7 +35,7 @@ impl Begin {
 
 /// The delivery mode for transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Sending {
+pub(crate) enum TransactionDelivery {
     AsTheyCome,
     /// Send a transaction once all its records are in the log, followed by a COMMIT record.
     Whole,
@@ -47,7 +47,7 @@ pub(crate) struct ConnectionRequest {
     pub(crate) begin: Begin,
     pub(crate) quality_of_service: QualityOfService,
     pub(crate) on_gone: OnGone,
-    pub(crate) transactions: Sending,
+    pub(crate) transactions: TransactionDelivery,
     /// The heartbeat interval, or None for no heartbeats.
     pub(crate) heartbeat: Option<Duration>,
     /// The consumer name. Only one of a user's connections to the stream can hold it at a time.
@@ -127,10 +127,10 @@ fn time(value: &str) -> Result<Timestamp, ApiError> {
     })
 }
 
-fn transactions(value: Option<&str>) -> Result<Sending, ApiError> {
+fn transactions(value: Option<&str>) -> Result<TransactionDelivery, ApiError> {
     match value {
-        None => Ok(Sending::AsTheyCome),
-        Some("whole") => Ok(Sending::Whole),
+        None => Ok(TransactionDelivery::AsTheyCome),
+        Some("whole") => Ok(TransactionDelivery::Whole),
         Some(other) => Err(one_of("transactions", other, "whole")),
     }
 }

@@ -7,9 +7,9 @@ use super::token::RecordPosition;
 
 /// The known state of the log. [`decide`] requests any fact that is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Facts {
+pub(crate) struct LogState {
     pub(crate) edges: Watermarks,
-    pub(crate) record: Option<Found>,
+    pub(crate) record: Option<RecordAtOffset>,
     pub(crate) epoch: Option<Epoch>,
     /// True if the server has already waited for the log to catch up.
     pub(crate) held: bool,
@@ -17,7 +17,7 @@ pub(crate) struct Facts {
 
 /// The content of the log at the position's offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum RecordAtOffset {
     /// A record, with its fingerprint if it is a valid trail record.
     Record(Option<Fingerprint>),
     /// No record, because compaction removed it.
@@ -53,7 +53,7 @@ pub(crate) enum Decision {
 }
 
 /// Returns the decision, or the fact that is needed to make it.
-pub(crate) fn decide(place: &RecordPosition, facts: &Facts) -> Decision {
+pub(crate) fn decide(place: &RecordPosition, facts: &LogState) -> Decision {
     if place.offset >= facts.edges.last_stable {
         ahead(place, facts)
     } else if place.offset < facts.edges.log_start {
@@ -65,7 +65,7 @@ pub(crate) fn decide(place: &RecordPosition, facts: &Facts) -> Decision {
 
 /// Decides for a position at or beyond the end of the log. Either the log was truncated and has
 /// diverged, or it is lagging.
-fn ahead(place: &RecordPosition, facts: &Facts) -> Decision {
+fn ahead(place: &RecordPosition, facts: &LogState) -> Decision {
     let Some(Epoch { end, current }) = facts.epoch else { return Decision::AskEpoch };
     let left = current.is_some_and(|current| current > place.leader_epoch)
         || (end.end_offset >= 0 && end.end_offset < facts.edges.high_watermark);
@@ -78,7 +78,7 @@ fn ahead(place: &RecordPosition, facts: &Facts) -> Decision {
 
 /// Decides for a position before the log start. It is gone unless its next record is the first
 /// retained one: a client that had read to the end before all records expired has missed nothing.
-fn below(place: &RecordPosition, facts: &Facts) -> Decision {
+fn below(place: &RecordPosition, facts: &LogState) -> Decision {
     let log_start = facts.edges.log_start;
     if log_start - place.offset - 1 > place.vacant.into() {
         return Decision::Gone;
@@ -94,18 +94,20 @@ fn below(place: &RecordPosition, facts: &Facts) -> Decision {
 
 /// Decides for a position within the log by comparing the record's fingerprint. If compaction
 /// removed the record, its epoch is checked instead.
-fn inside(place: &RecordPosition, facts: &Facts) -> Decision {
+fn inside(place: &RecordPosition, facts: &LogState) -> Decision {
     match (facts.record, facts.epoch) {
         (None, _) => Decision::AskRecord,
-        (Some(Found::Record(fingerprint)), _) if fingerprint == Some(place.fingerprint) => {
+        (Some(RecordAtOffset::Record(fingerprint)), _)
+            if fingerprint == Some(place.fingerprint) =>
+        {
             Decision::Resume(place.offset + 1)
         }
-        (Some(Found::Record(_)), _) => Decision::HistoryChanged,
-        (Some(Found::Nothing), None) => Decision::AskEpoch,
-        (Some(Found::Nothing), Some(epoch)) if epoch.holds(place) => {
+        (Some(RecordAtOffset::Record(_)), _) => Decision::HistoryChanged,
+        (Some(RecordAtOffset::Nothing), None) => Decision::AskEpoch,
+        (Some(RecordAtOffset::Nothing), Some(epoch)) if epoch.holds(place) => {
             Decision::Resume(place.offset + 1)
         }
-        (Some(Found::Nothing), Some(_)) => Decision::HistoryChanged,
+        (Some(RecordAtOffset::Nothing), Some(_)) => Decision::HistoryChanged,
     }
 }
 
@@ -135,9 +137,9 @@ mod tests {
         }
     }
 
-    fn log(log_start: i64, end: i64) -> Facts {
+    fn log(log_start: i64, end: i64) -> LogState {
         let edges = Watermarks { log_start, high_watermark: end, last_stable: end };
-        Facts { edges, record: None, epoch: None, held: false }
+        LogState { edges, record: None, epoch: None, held: false }
     }
 
     fn epoch(leader_epoch: i32, end_offset: i64, current: Option<i32>) -> Option<Epoch> {
@@ -148,7 +150,7 @@ mod tests {
     fn matching_record_resumes_at_the_next_offset() {
         let facts = log(0, 10);
         assert_eq!(decide(&place(5, 3), &facts), Decision::AskRecord);
-        let facts = Facts { record: Some(Found::Record(Some(MINE))), ..facts };
+        let facts = LogState { record: Some(RecordAtOffset::Record(Some(MINE))), ..facts };
         assert_eq!(decide(&place(5, 3), &facts), Decision::Resume(6));
         assert_eq!(decide(&place(0, 3), &facts), Decision::Resume(1));
         assert_eq!(decide(&place(9, 3), &facts), Decision::Resume(10));
@@ -157,19 +159,19 @@ mod tests {
     #[test]
     fn different_record_means_history_changed() {
         for found in [Some(OTHER), None] {
-            let facts = Facts { record: Some(Found::Record(found)), ..log(0, 10) };
+            let facts = LogState { record: Some(RecordAtOffset::Record(found)), ..log(0, 10) };
             assert_eq!(decide(&place(5, 3), &facts), Decision::HistoryChanged);
         }
     }
 
     #[test]
     fn a_compacted_record_resumes_while_its_epoch_covers_it() {
-        let facts = Facts { record: Some(Found::Nothing), ..log(0, 10) };
+        let facts = LogState { record: Some(RecordAtOffset::Nothing), ..log(0, 10) };
         assert_eq!(decide(&place(5, 3), &facts), Decision::AskEpoch);
-        let covered = Facts { epoch: epoch(3, 6, Some(4)), ..facts };
+        let covered = LogState { epoch: epoch(3, 6, Some(4)), ..facts };
         assert_eq!(decide(&place(5, 3), &covered), Decision::Resume(6));
         for lost in [epoch(3, 5, Some(4)), epoch(2, 9, Some(4)), epoch(-1, -1, None)] {
-            let facts = Facts { epoch: lost, ..facts };
+            let facts = LogState { epoch: lost, ..facts };
             assert_eq!(decide(&place(5, 3), &facts), Decision::HistoryChanged, "{lost:?}");
         }
     }
@@ -179,19 +181,19 @@ mod tests {
         let facts = log(0, 10);
         assert_eq!(decide(&place(10, 3), &facts), Decision::AskEpoch);
         for ended in [epoch(3, 8, Some(4)), epoch(3, 10, Some(4)), epoch(2, 8, Some(4))] {
-            let facts = Facts { epoch: ended, ..facts };
+            let facts = LogState { epoch: ended, ..facts };
             assert_eq!(decide(&place(10, 3), &facts), Decision::HistoryChanged, "{ended:?}");
         }
-        let silent = Facts { epoch: epoch(3, 8, None), ..facts };
+        let silent = LogState { epoch: epoch(3, 8, None), ..facts };
         assert_eq!(decide(&place(10, 3), &silent), Decision::HistoryChanged);
     }
 
     #[test]
     fn position_ahead_in_the_same_epoch_waits_and_then_fails() {
         for same in [epoch(3, 10, Some(3)), epoch(2, 10, Some(2)), epoch(3, 10, None)] {
-            let waiting = Facts { epoch: same, ..log(0, 10) };
+            let waiting = LogState { epoch: same, ..log(0, 10) };
             assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold, "{same:?}");
-            let held = Facts { held: true, ..waiting };
+            let held = LogState { held: true, ..waiting };
             assert_eq!(decide(&place(12, 3), &held), Decision::AheadOfLog, "{same:?}");
         }
     }
@@ -199,13 +201,13 @@ mod tests {
     #[test]
     fn ended_epoch_that_covers_the_position_still_waits() {
         // The record is in the log but not yet readable.
-        let waiting = Facts { epoch: epoch(3, 15, Some(4)), ..log(0, 10) };
+        let waiting = LogState { epoch: epoch(3, 15, Some(4)), ..log(0, 10) };
         assert_eq!(decide(&place(12, 3), &waiting), Decision::Hold);
     }
 
     #[test]
     fn position_before_the_log_start_is_gone() {
-        let facts = Facts { epoch: epoch(3, 20, Some(3)), ..log(10, 20) };
+        let facts = LogState { epoch: epoch(3, 20, Some(3)), ..log(10, 20) };
         assert_eq!(decide(&place(8, 3), &facts), Decision::Gone);
         assert_eq!(decide(&place(0, 3), &facts), Decision::Gone);
     }
@@ -214,9 +216,9 @@ mod tests {
     fn position_just_before_the_log_start_resumes_if_the_epoch_is_known() {
         let facts = log(10, 10);
         assert_eq!(decide(&place(9, 3), &facts), Decision::AskEpoch);
-        let known = Facts { epoch: epoch(3, 10, Some(3)), ..facts };
+        let known = LogState { epoch: epoch(3, 10, Some(3)), ..facts };
         assert_eq!(decide(&place(9, 3), &known), Decision::Resume(10));
-        let unknown = Facts { epoch: epoch(-1, -1, Some(4)), ..facts };
+        let unknown = LogState { epoch: epoch(-1, -1, Some(4)), ..facts };
         assert_eq!(decide(&place(9, 3), &unknown), Decision::Gone);
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct RecordPosition {
 
 /// The reason that a token cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum TokenFault {
+pub(crate) enum TokenError {
     /// The token is corrupted or truncated.
     Damaged,
     /// The token has a version that this release cannot read.
@@ -109,24 +109,24 @@ impl Sealer {
     ///
     /// # Errors
     /// Fails if the token is damaged, has another version, or belongs to another stream or topic.
-    pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenFault> {
+    pub(crate) fn open(&self, token: &str) -> Result<(RecordPosition, DedupState), TokenError> {
         let bytes = if token.len() > LONGEST { None } else { URL_SAFE_NO_PAD.decode(token).ok() };
-        let mut bytes = bytes.ok_or(TokenFault::Damaged)?;
-        let (head, sealed) = bytes.split_first_chunk_mut::<HEAD>().ok_or(TokenFault::Damaged)?;
+        let mut bytes = bytes.ok_or(TokenError::Damaged)?;
+        let (head, sealed) = bytes.split_first_chunk_mut::<HEAD>().ok_or(TokenError::Damaged)?;
         self.check_head(head)?;
         let open = |cipher: &LessSafeKey| {
             decode(cipher.open_in_place(nonce(), Aad::from(head), sealed).ok()?)
         };
-        self.cipher.as_deref().and_then(open).ok_or(TokenFault::Damaged)
+        self.cipher.as_deref().and_then(open).ok_or(TokenError::Damaged)
     }
 
-    fn check_head(&self, head: &[u8; HEAD]) -> Result<(), TokenFault> {
+    fn check_head(&self, head: &[u8; HEAD]) -> Result<(), TokenError> {
         match head {
-            _ if checksum(head) != head[13..] => Err(TokenFault::Damaged),
-            _ if head[0] != VERSION => Err(TokenFault::Version(head[0])),
-            _ if head[1..5] != self.head[1..5] => Err(TokenFault::OtherStream),
-            _ if head[5..9] != self.head[5..9] => Err(TokenFault::OtherTopic),
-            _ if head[9..13] != self.head[9..13] => Err(TokenFault::TopicRemade),
+            _ if checksum(head) != head[13..] => Err(TokenError::Damaged),
+            _ if head[0] != VERSION => Err(TokenError::Version(head[0])),
+            _ if head[1..5] != self.head[1..5] => Err(TokenError::OtherStream),
+            _ if head[5..9] != self.head[5..9] => Err(TokenError::OtherTopic),
+            _ if head[9..13] != self.head[9..13] => Err(TokenError::TopicRemade),
             _ => Ok(()),
         }
     }

@@ -30,11 +30,11 @@ pub(crate) struct Leases {
     /// The topic of claims, or None if there are no other servers.
     topic: Option<TopicPartition>,
     /// Locked while a claim is written, so that this server's claims reach the topic in order.
-    book: Mutex<Book>,
+    book: Mutex<LeaseTable>,
 }
 
 #[derive(Default)]
-struct Book {
+struct LeaseTable {
     holders: HashMap<Vec<u8>, Holder>,
     /// The next offset to read from the claims topic.
     followed: i64,
@@ -83,7 +83,7 @@ impl Leases {
     }
 }
 
-impl Book {
+impl LeaseTable {
     fn take(&mut self, claim: &ReadRecord) {
         self.followed = claim.offset + 1;
         let name = claim.key.as_deref().unwrap_or_default();

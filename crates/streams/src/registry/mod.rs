@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::api_error::ApiError;
 use crate::config::Limits;
-use crate::fanout::group::{FanoutGroup, Terms};
+use crate::fanout::group::{FanoutGroup, FanoutKey};
 use crate::position::query::ConnectionRequest;
 use crate::resource::Resource;
 use crate::resource::qos::QualityOfService;
@@ -121,7 +121,7 @@ impl Stream {
     }
 
     /// Returns the fan-out group for these terms, and creates it if necessary.
-    pub(crate) fn group(&self, terms: Terms) -> Arc<FanoutGroup> {
+    pub(crate) fn group(&self, terms: FanoutKey) -> Arc<FanoutGroup> {
         let mut all = self.groups.lock();
         all.retain(|group| group.strong_count() > 0);
         let found = all.iter().filter_map(Weak::upgrade).find(|group| group.terms == terms);

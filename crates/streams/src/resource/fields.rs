@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value};
 
 /// Maximum number of items in a list.
-pub(crate) const MOST: usize = 1_024;
+pub(crate) const MAX_LIST_ITEMS: usize = 1_024;
 
 /// Returns the items of a JSON array, or None if it is not an array, is empty or is too long.
 pub(crate) fn list(value: &Value) -> Option<&Vec<Value>> {
-    value.as_array().filter(|items| (1..=MOST).contains(&items.len()))
+    value.as_array().filter(|items| (1..=MAX_LIST_ITEMS).contains(&items.len()))
 }
 
 /// The accepted names of an enumeration, with their values.
@@ -160,7 +160,7 @@ impl<'a> Fields<'a> {
     ) -> Vec<T> {
         let Some(value) = self.get(name) else { return Vec::new() };
         let Some(items) = list(value) else {
-            self.wrong(name, &format!("must be a list of 1 to {MOST} {name}"));
+            self.wrong(name, &format!("must be a list of 1 to {MAX_LIST_ITEMS} {name}"));
             return Vec::new();
         };
         items

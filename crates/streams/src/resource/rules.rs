@@ -12,7 +12,7 @@ use highwater_connector::TableDescription;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::fields::{Fields, MOST, list};
+use super::fields::{Fields, MAX_LIST_ITEMS, list};
 
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
@@ -246,7 +246,7 @@ fn texts(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
     let texts = list(value)
         .and_then(|items| items.iter().map(|it| it.as_str().map(str::to_owned)).collect());
     texts.unwrap_or_else(|| {
-        fields.wrong(name, &format!("must be a list of 1 to {MOST} strings"));
+        fields.wrong(name, &format!("must be a list of 1 to {MAX_LIST_ITEMS} strings"));
         Vec::new()
     })
 }

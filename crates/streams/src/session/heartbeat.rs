@@ -8,7 +8,7 @@ use highwater_kafka::Watermarks;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::fanout::chunk::Reading;
+use crate::fanout::chunk::ReadState;
 use crate::fanout::log_status::LogStatus;
 use crate::resource::metafields::Meta;
 use crate::time;
@@ -57,7 +57,7 @@ impl Heartbeats {
 /// Builds the status record for a connection that has sent everything before `reading`.
 pub(crate) fn record(
     op_type: &str,
-    reading: &Reading,
+    reading: &ReadState,
     edges: Watermarks,
     status: &LogStatus,
 ) -> Value {

@@ -14,14 +14,14 @@ mod websocket;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_access::Pass;
+use highwater_access::Session as UserSession;
 use hyper::upgrade::OnUpgrade;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::Control;
 
 use crate::config::Limits;
-use crate::fanout::chunk::Reading;
+use crate::fanout::chunk::ReadState;
 use crate::fanout::group::FanoutGroup;
 use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::pipeline::processor::Processor;
@@ -39,7 +39,7 @@ use websocket::{Inbox, Liveness};
 /// Everything that a connection needs once it is accepted.
 pub(crate) struct Session {
     pub(crate) service: Arc<Service>,
-    pub(crate) pass: Option<Pass>,
+    pub(crate) pass: Option<UserSession>,
     pub(crate) admission: Admission,
     pub(crate) context: Arc<StreamContext>,
     pub(crate) group: Arc<FanoutGroup>,
@@ -93,7 +93,7 @@ impl Session {
     }
 
     /// Builds the connection's initial read state.
-    pub(crate) async fn reading(&self) -> Result<Arc<Reading>, CloseReason> {
+    pub(crate) async fn reading(&self) -> Result<Arc<ReadState>, CloseReason> {
         let Self { service, context, start, request, .. } = self;
         let (log, limits) = (&service.log, &service.config.limits);
         let buffer = u32::try_from(self.admission.stream.resource.buffer_size).unwrap_or(u32::MAX);
@@ -107,7 +107,7 @@ impl Session {
         if start.gap.is_some() || !matches!(request.begin, Begin::Position(_)) {
             processor.lose_track(start.transactions.clone());
         }
-        Ok(Arc::new(Reading {
+        Ok(Arc::new(ReadState {
             cursor,
             processor,
             on_gone: request.on_gone,

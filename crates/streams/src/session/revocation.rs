@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_access::{Operation, Pass, Principal, Resource, Sight};
+use highwater_access::{Operation, Principal, Resource, Session as UserSession, Sight};
 
 use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::registry::Stream;
@@ -10,14 +10,14 @@ use crate::registry::Stream;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the tables and columns that a client may read from a stream, or `None` for all.
-pub(crate) fn sight(pass: &Pass, stream: &Stream) -> Option<Sight> {
+pub(crate) fn sight(pass: &UserSession, stream: &Stream) -> Option<Sight> {
     stream.resource.require_grants.then(|| pass.sight())?
 }
 
 /// Waits until the credential becomes invalid or the grants differ from `had`, and returns the
 /// reason to close.
 pub(super) async fn lapse(
-    pass: Option<&Pass>,
+    pass: Option<&UserSession>,
     stream: &Stream,
     had: Option<&Sight>,
 ) -> CloseReason {
@@ -32,7 +32,7 @@ pub(super) async fn lapse(
     }
 }
 
-fn check(pass: &Pass, stream: &Stream, had: Option<&Sight>) -> Result<(), CloseReason> {
+fn check(pass: &UserSession, stream: &Stream, had: Option<&Sight>) -> Result<(), CloseReason> {
     let (who, name, has) = (pass.principal(), &stream.name, sight(pass, stream));
     if !pass.holds() {
         let what = format!("the password, token or certificate of {who} is no longer valid");

@@ -18,8 +18,8 @@ use super::frame_writer::FrameWriter;
 use super::heartbeat::{self, Heartbeats};
 use super::message::Message;
 use super::metadata;
-use crate::fanout::chunk::{Chunk, Reading};
-use crate::fanout::group::Coming;
+use crate::fanout::chunk::{Chunk, ReadState};
+use crate::fanout::group::PendingChunk;
 use crate::format::batch::{Piece, Run};
 use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
@@ -84,7 +84,7 @@ impl<'a> SendLoop<'a> {
 
     /// Waits for the next chunk. Meanwhile it sends the pending message and heartbeats when they
     /// are due.
-    async fn wait_for(&mut self, coming: Arc<Coming>) -> Result<Arc<Chunk>, CloseReason> {
+    async fn wait_for(&mut self, coming: Arc<PendingChunk>) -> Result<Arc<Chunk>, CloseReason> {
         let cursor = &coming.from.cursor;
         self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
         let chunk = loop {
@@ -104,7 +104,7 @@ impl<'a> SendLoop<'a> {
     }
 
     /// Adds a heartbeat, if one is due.
-    async fn beat(&mut self, reading: &Reading) -> Result<(), CloseReason> {
+    async fn beat(&mut self, reading: &ReadState) -> Result<(), CloseReason> {
         let Some(heartbeats) = &mut self.heartbeats else { return Ok(()) };
         let edges = heartbeats.edges(*reading.cursor.edges().borrow());
         let Some(op_type) = heartbeats.take(edges.last_stable <= reading.cursor.next()) else {

@@ -18,16 +18,16 @@ use crate::pipeline::bounds::{self, Bounds};
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::resume::{self, Decision, Epoch, Facts, Found};
+use crate::position::resume::{self, Decision, Epoch, LogState, RecordAtOffset};
 use crate::position::time_lookup::{self, Lookup};
-use crate::position::token::{RecordPosition, TokenFault};
+use crate::position::token::{RecordPosition, TokenError};
 use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 
 /// Maximum number of steps in one decision. It needs two queries, which are repeated after a purge
 /// and after a wait.
-const MOST_QUESTIONS: usize = 12;
+const MAX_DECISION_STEPS: usize = 12;
 
 /// The starting point of a connection, as reported to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -205,18 +205,18 @@ impl<'a> StartResolver<'a> {
 
     /// Queries the log until the resume decision is final.
     async fn decide(&mut self, place: &RecordPosition) -> Result<Decision, ApiError> {
-        let mut facts = Facts { edges: self.asked_edges().await?, ..Facts::default() };
-        for _ in 0..MOST_QUESTIONS {
+        let mut facts = LogState { edges: self.asked_edges().await?, ..LogState::default() };
+        for _ in 0..MAX_DECISION_STEPS {
             match resume::decide(place, &facts) {
                 Decision::AskRecord => match self.found(place).await? {
                     Some(found) => facts.record = Some(found),
                     // Retention deleted the position's offset in the meantime.
-                    None => facts = Facts { edges: self.asked_edges().await?, ..facts },
+                    None => facts = LogState { edges: self.asked_edges().await?, ..facts },
                 },
                 Decision::AskEpoch => facts.epoch = Some(self.epoch(place).await?),
                 Decision::Hold => {
                     self.hold(place, self.limits.hold_ahead).await;
-                    facts = Facts { edges: self.edges(), held: true, ..Facts::default() };
+                    facts = LogState { edges: self.edges(), held: true, ..LogState::default() };
                 }
                 decision => return Ok(decision),
             }
@@ -229,15 +229,15 @@ impl<'a> StartResolver<'a> {
 
     /// Looks up the record at the position's offset. Returns `None` if the offset is no longer in
     /// the log.
-    async fn found(&self, place: &RecordPosition) -> Result<Option<Found>, ApiError> {
+    async fn found(&self, place: &RecordPosition) -> Result<Option<RecordAtOffset>, ApiError> {
         let fetched = match self.log.fetch(&self.context.source, place.offset, 1).await {
             Err(error) if error.code() == Some(OFFSET_OUT_OF_RANGE) => return Ok(None),
             other => other.map_err(|error| self.unavailable(error))?,
         };
         let record = fetched.records.first().filter(|record| record.offset == place.offset);
         Ok(Some(match record {
-            None => Found::Nothing,
-            Some(record) => Found::Record(
+            None => RecordAtOffset::Nothing,
+            Some(record) => RecordAtOffset::Record(
                 decode(record).ok().map(|change| self.context.fingerprint(record, &change)),
             ),
         }))
@@ -318,31 +318,31 @@ fn contract_changed(stream: &str) -> ApiError {
     )
 }
 
-fn token_refused(stream: &str, source: &TopicPartition, fault: TokenFault) -> ApiError {
+fn token_refused(stream: &str, source: &TopicPartition, fault: TokenError) -> ApiError {
     const AGAIN: &str = "pass the pos exactly as it was received";
     match fault {
-        TokenFault::Damaged => ApiError::conflict(
+        TokenError::Damaged => ApiError::conflict(
             "position_damaged",
             "the position is damaged: it is not one that the server issued",
             AGAIN,
         ),
-        TokenFault::Version(version) => ApiError::conflict(
+        TokenError::Version(version) => ApiError::conflict(
             "position_version",
             format!("the position has version {version}, which this release cannot read"),
             "connect to a server that runs the release that issued the position, or use begin=earliest or \
              begin=now",
         ),
-        TokenFault::OtherStream => ApiError::conflict(
+        TokenError::OtherStream => ApiError::conflict(
             "wrong_stream",
             format!("the position was issued by a stream other than {stream}"),
             "use the position with the stream that issued it",
         ),
-        TokenFault::OtherTopic => ApiError::conflict(
+        TokenError::OtherTopic => ApiError::conflict(
             "wrong_topic",
             format!("the position was issued when {stream} read a topic other than {source}"),
             "restore the previous source with PATCH, or use begin=earliest or begin=now and reconcile",
         ),
-        TokenFault::TopicRemade => ApiError::conflict(
+        TokenError::TopicRemade => ApiError::conflict(
             "history_changed",
             format!(
                 "the topic {} was deleted and recreated after the position was issued",

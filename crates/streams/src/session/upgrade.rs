@@ -6,15 +6,15 @@ use std::sync::Arc;
 use axum::extract::{Query, Request};
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::Response;
-use highwater_access::Pass;
+use highwater_access::Session as UserSession;
 use highwater_kafka::{OffsetSpec, TopicDescription};
 
 use super::start::StartResolver;
 use super::{revocation, websocket};
 use crate::api_error::ApiError;
-use crate::fanout::group::Terms;
+use crate::fanout::group::FanoutKey;
 use crate::pipeline::stream_context::StreamContext;
-use crate::position::query::{ConnectionRequest, Sending};
+use crate::position::query::{ConnectionRequest, TransactionDelivery};
 use crate::registry::Stream;
 use crate::registry::lease::Lease;
 use crate::resource::Resource;
@@ -47,7 +47,7 @@ fn asked(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, ApiError> 
         ApiError::bad_request("parameter_malformed", what, "percent-encode the value of begin")
     })?;
     let request = ConnectionRequest::parse(&pairs, resource.quality_of_service)?;
-    if request.transactions == Sending::Whole && !resource.reads_trail() {
+    if request.transactions == TransactionDelivery::Whole && !resource.reads_trail() {
         let what = "transactions=whole is not supported on a per-table topic, which contains only part of each transaction";
         return Err(ApiError::bad_request(
             "parameter_malformed",
@@ -62,7 +62,7 @@ pub(crate) async fn open(
     service: &Arc<Service>,
     stream: &Arc<Stream>,
     request: ConnectionRequest,
-    pass: Option<Pass>,
+    pass: Option<UserSession>,
 ) -> Result<Session, ApiError> {
     let admission = service.registry.admit(stream, &request)?;
     let topic = topic(service, stream.resource.source()).await?;
@@ -72,7 +72,7 @@ pub(crate) async fn open(
     let start =
         StartResolver::new(log, &context, limits, &service.scans).await?.start(&request).await?;
     let end = log.list_offset(&context.source, OffsetSpec::Latest).await?;
-    let group = stream.group(Terms::of(&context, &request, end.and_then(|it| it.leader_epoch)));
+    let group = stream.group(FanoutKey::of(&context, &request, end.and_then(|it| it.leader_epoch)));
     Ok(Session { service: service.clone(), pass, admission, context, group, start, request })
 }
 

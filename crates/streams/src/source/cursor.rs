@@ -139,7 +139,7 @@ impl Cursor {
     /// and the topic may have been recreated while the reader was idle or the log was unavailable.
     /// If the log is unavailable now, the check is repeated later.
     async fn settle_doubt(&mut self) -> Result<(), Interruption> {
-        if self.verified.is_some_and(|verified| verified.elapsed() < TRUST) {
+        if self.verified.is_some_and(|verified| verified.elapsed() < VERIFY_INTERVAL) {
             return Ok(());
         }
         match self.verify().await {
@@ -244,5 +244,5 @@ impl Cursor {
 }
 
 /// The time for which a verified topic id is trusted without another check.
-const TRUST: Duration = Duration::from_secs(1);
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
 const SHORT: Duration = Duration::from_millis(5);

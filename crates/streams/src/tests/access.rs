@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use highwater_access::{Access, Hash, Pass, Password, Principal, Token, User, UsersFile, Verifier};
+use highwater_access::{
+    Access, Hash, Password, Principal, Session as UserSession, Token, User, UsersFile, Verifier,
+};
 use highwater_connector::{Hw, TableDescription};
 use serde_json::{Value, json};
 
@@ -37,16 +39,16 @@ impl Ann {
         Self { folder, user, token: secret.reveal().to_owned(), access }
     }
 
-    fn by_token(&self) -> Pass {
-        Pass::of_token(&self.access, &self.token).unwrap()
+    fn by_token(&self) -> UserSession {
+        UserSession::of_token(&self.access, &self.token).unwrap()
     }
 
-    fn by_password(&self) -> Pass {
-        Pass::of_password(&self.access, "ann", &Password::new(b"old")).unwrap()
+    fn by_password(&self) -> UserSession {
+        UserSession::of_password(&self.access, "ann", &Password::new(b"old")).unwrap()
     }
 
-    fn by_certificate(&self) -> Pass {
-        Pass::of_certificate(
+    fn by_certificate(&self) -> UserSession {
+        UserSession::of_certificate(
             &self.access,
             Principal::user("ann"),
             jiff::Timestamp::now().as_second() + 2,
@@ -110,7 +112,7 @@ async fn concurrent_readers_each_get_only_their_granted_data() {
 
 #[tokio::test]
 async fn connection_closes_when_its_credential_or_grants_change() {
-    type Case = (fn(&Ann) -> Pass, fn(&mut User), u16);
+    type Case = (fn(&Ann) -> UserSession, fn(&mut User), u16);
     let server = Server::with_stream(&rows(1), json!({"requireGrants": true})).await;
     let cases: [Case; 6] = [
         (Ann::by_token, |user| user.tokens.clear(), 4000),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::serve::ListenerExt;
 use futures_util::{SinkExt, StreamExt};
-use highwater_access::Pass;
+use highwater_access::Session as UserSession;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -19,7 +19,7 @@ use crate::config::StreamsConfig;
 use crate::streams::Streams;
 
 /// Timeout for any response. Exceeding it means that something hangs.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Server {
     pub(crate) streams: Streams,
@@ -57,7 +57,7 @@ impl Server {
     }
 
     /// Serves the same service on another address, where every request carries `pass`.
-    pub(crate) async fn entered_with(&self, pass: Pass) -> Self {
+    pub(crate) async fn entered_with(&self, pass: UserSession) -> Self {
         Self::serve(self.streams.router().layer(axum::Extension(pass)), self.streams.clone()).await
     }
 
@@ -148,7 +148,7 @@ impl Server {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, asking).await.unwrap()
+        tokio::time::timeout(TIMEOUT, asking).await.unwrap()
     }
 
     /// Connects to `orders` with this query and returns all records up to `CAUGHT_UP`.
@@ -159,7 +159,7 @@ impl Server {
     pub(crate) async fn connect(&self, query: &str) -> Client {
         let url = format!("ws://{}/services/v2/stream/{query}", self.address);
         let connecting = tokio_tungstenite::connect_async(url);
-        let (socket, _) = tokio::time::timeout(PATIENCE, connecting).await.unwrap().unwrap();
+        let (socket, _) = tokio::time::timeout(TIMEOUT, connecting).await.unwrap().unwrap();
         Client { socket, waiting: Vec::new() }
     }
 }
@@ -179,7 +179,7 @@ pub(crate) struct Closed {
 impl Client {
     /// Returns the next record of any kind, or the close frame.
     pub(crate) async fn next(&mut self) -> Result<Value, Closed> {
-        tokio::time::timeout(PATIENCE, self.receive()).await.unwrap()
+        tokio::time::timeout(TIMEOUT, self.receive()).await.unwrap()
     }
 
     async fn receive(&mut self) -> Result<Value, Closed> {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::trails::hw;
 use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::token::{RecordPosition, Sealer, TokenFault};
+use crate::position::token::{RecordPosition, Sealer, TokenError};
 use crate::resource::contract::ContractHash;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::TopicPartition;
@@ -54,9 +54,9 @@ fn token_of_another_stream_or_topic_gets_a_specific_error() {
     let open = |stream, topic, id| {
         Sealer::new(stream, &TopicPartition::first(topic), id).open(&token).unwrap_err()
     };
-    assert_eq!(open("orders2", "shop", id), TokenFault::OtherStream);
-    assert_eq!(open("orders", "shop2", id), TokenFault::OtherTopic);
-    assert_eq!(open("orders", "shop", Uuid::from_u128(2)), TokenFault::TopicRemade);
+    assert_eq!(open("orders2", "shop", id), TokenError::OtherStream);
+    assert_eq!(open("orders", "shop2", id), TokenError::OtherTopic);
+    assert_eq!(open("orders", "shop", Uuid::from_u128(2)), TokenError::TopicRemade);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn any_flipped_bit_is_detected_as_damage() {
         let mut flipped = bytes.clone();
         flipped[at / 8] ^= 1 << (at % 8);
         let token = URL_SAFE_NO_PAD.encode(flipped);
-        assert_eq!(sealer().open(&token), Err(TokenFault::Damaged), "bit {at}");
+        assert_eq!(sealer().open(&token), Err(TokenError::Damaged), "bit {at}");
     }
 }
 
@@ -78,7 +78,7 @@ fn any_changed_character_is_detected_as_damage() {
             let mut changed = token.clone();
             changed.replace_range(at..=at, other);
             if changed != token {
-                assert_eq!(sealer().open(&changed), Err(TokenFault::Damaged), "{at} {other}");
+                assert_eq!(sealer().open(&changed), Err(TokenError::Damaged), "{at} {other}");
             }
         }
     }
@@ -88,12 +88,12 @@ fn any_changed_character_is_detected_as_damage() {
 fn truncated_or_extended_token_is_detected_as_damage() {
     let token = sealer().seal(&place(), &dedup());
     for length in 0..token.len() {
-        assert_eq!(sealer().open(&token[..length]), Err(TokenFault::Damaged), "{length}");
-        assert_eq!(sealer().open(&token[length + 1..]), Err(TokenFault::Damaged), "{length}");
+        assert_eq!(sealer().open(&token[..length]), Err(TokenError::Damaged), "{length}");
+        assert_eq!(sealer().open(&token[length + 1..]), Err(TokenError::Damaged), "{length}");
     }
     let long = token.repeat(1_000);
     for other in [format!("{token}="), format!("{token}{token}"), format!(" {token}"), long] {
-        assert_eq!(sealer().open(&other), Err(TokenFault::Damaged));
+        assert_eq!(sealer().open(&other), Err(TokenError::Damaged));
     }
 }
 
@@ -176,7 +176,7 @@ proptest! {
 
     #[test]
     fn random_text_is_not_a_valid_token(text in ".{0,300}") {
-        prop_assert_eq!(sealer().open(&text), Err(TokenFault::Damaged));
+        prop_assert_eq!(sealer().open(&text), Err(TokenError::Damaged));
     }
 
     #[test]

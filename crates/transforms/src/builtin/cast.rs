@@ -9,8 +9,8 @@ use highwater_data::{
 
 use crate::number;
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
-use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const SPEC: &str = "spec";
@@ -29,7 +29,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct Cast {
-    place: Place,
+    place: RecordPart,
     spec: Spec,
     replace_null: bool,
     memo: SchemaMemo,
@@ -41,7 +41,7 @@ enum Spec {
     Fields(HashMap<String, Type>),
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let spec = spec(&some_list(config, SPEC)?).map_err(|what| wrong(SPEC, what))?;
     let (replace_null, memo) = (config.flag(REPLACE_NULL), SchemaMemo::default());
     Ok(Box::new(Cast { place, spec, replace_null, memo }))

@@ -3,8 +3,8 @@
 use highwater_config::{Config, ConfigKey, KeyType};
 
 use crate::options::{Problems, required, some_list};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 const HEADERS: &str = "headers";
@@ -18,7 +18,7 @@ struct DropHeaders {
     names: Vec<String>,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(DropHeaders { names: some_list(config, HEADERS)? }))
 }
 

@@ -5,8 +5,8 @@ use highwater_data::{DataError, SchemaAndValue, Value};
 
 use crate::field_path::{FieldPath, syntax};
 use crate::options::{Problems, REPLACE_NULL, replace_null, required};
-use crate::place::{Place, map_of, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, map_of, struct_of};
 use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
@@ -19,13 +19,13 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct ExtractField {
-    place: Place,
+    place: RecordPart,
     path: FieldPath,
     name: String,
     replace_null: bool,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let name = config.text(FIELD).to_owned();
     let path = FieldPath::new(config, FIELD, &name)?;
     Ok(Box::new(ExtractField { place, path, name, replace_null: config.flag(REPLACE_NULL) }))

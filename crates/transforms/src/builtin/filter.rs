@@ -3,14 +3,14 @@
 use highwater_config::Config;
 
 use crate::options::Problems;
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 #[derive(Debug)]
 struct Filter;
 
-pub(crate) fn make(_: Place, _: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, _: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(Filter))
 }
 

@@ -9,8 +9,8 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, optional};
-use crate::place::{Place, filled, map_of, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const DELIMITER: &str = "delimiter";
@@ -26,12 +26,12 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct Flatten {
-    place: Place,
+    place: RecordPart,
     delimiter: String,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let delimiter = config.text(DELIMITER).to_owned();
     Ok(Box::new(Flatten { place, delimiter, memo: SchemaMemo::default() }))
 }

@@ -8,8 +8,8 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list, wrong};
-use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
@@ -31,7 +31,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct HeaderFrom {
-    place: Place,
+    place: RecordPart,
     fields: Vec<String>,
     headers: Vec<Arc<str>>,
     moves: bool,
@@ -39,7 +39,7 @@ struct HeaderFrom {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let (fields, headers) = (some_list(config, FIELDS)?, some_list(config, HEADERS)?);
     if fields.len() != headers.len() {
         return Err(wrong(HEADERS, format!("must have as many entries as {FIELDS}")));

@@ -6,8 +6,8 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Value};
 
 use crate::options::{Problems, required};
-use crate::place::{Place, name, new_struct};
 use crate::record::Record;
+use crate::record_part::{RecordPart, name, new_struct};
 use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
@@ -20,12 +20,12 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct HoistField {
-    place: Place,
+    place: RecordPart,
     field: Arc<str>,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = Arc::from(config.text(FIELD));
     Ok(Box::new(HoistField { place, field, memo: SchemaMemo::default() }))
 }

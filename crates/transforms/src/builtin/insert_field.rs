@@ -7,8 +7,8 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
-use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const TOPIC: &str = "topic.field";
@@ -38,7 +38,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct InsertField {
-    place: Place,
+    place: RecordPart,
     fields: Vec<Inserted>,
     replace_null: bool,
     memo: SchemaMemo,
@@ -48,11 +48,11 @@ struct InsertField {
 struct Inserted {
     name: String,
     optional: bool,
-    what: What,
+    what: InsertedValue,
 }
 
 #[derive(Debug)]
-enum What {
+enum InsertedValue {
     Topic,
     Partition,
     Offset,
@@ -60,14 +60,14 @@ enum What {
     Text(String),
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut fields = Vec::new();
     let all = [
-        (TOPIC, What::Topic),
-        (PARTITION, What::Partition),
-        (OFFSET, What::Offset),
-        (TIMESTAMP, What::Timestamp),
-        (STATIC, What::Text(config.text(STATIC_VALUE).to_owned())),
+        (TOPIC, InsertedValue::Topic),
+        (PARTITION, InsertedValue::Partition),
+        (OFFSET, InsertedValue::Offset),
+        (TIMESTAMP, InsertedValue::Timestamp),
+        (STATIC, InsertedValue::Text(config.text(STATIC_VALUE).to_owned())),
     ];
     for (key, what) in all {
         let Some(name) = config.given(key).map(str::to_owned) else { continue };
@@ -85,7 +85,7 @@ pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, 
     Ok(Box::new(InsertField { place, fields, replace_null, memo }))
 }
 
-impl What {
+impl InsertedValue {
     fn schema(&self) -> Schema {
         match self {
             Self::Topic | Self::Text(_) => Type::String.into(),

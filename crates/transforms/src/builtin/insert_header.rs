@@ -6,8 +6,8 @@ use highwater_config::{Config, ConfigKey, KeyType};
 use highwater_data::{Header, infer};
 
 use crate::options::{Problems, required};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 const HEADER: &str = "header";
@@ -29,7 +29,7 @@ struct InsertHeader {
     header: Header,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let header =
         Header { name: Arc::from(config.text(HEADER)), value: infer::parse(config.text(LITERAL)) };
     Ok(Box::new(InsertHeader { header }))

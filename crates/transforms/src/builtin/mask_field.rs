@@ -7,8 +7,8 @@ use highwater_data::{DataError, Decimal, SchemaAndValue, Struct, Value};
 
 use crate::number;
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, some_list};
-use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
@@ -30,13 +30,13 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct MaskField {
-    place: Place,
+    place: RecordPart,
     fields: Vec<String>,
     replacement: Option<String>,
     replace_null: bool,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(MaskField {
         place,
         fields: some_list(config, FIELDS)?,

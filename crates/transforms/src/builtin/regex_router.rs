@@ -5,8 +5,8 @@ use std::sync::Arc;
 use highwater_config::{Config, ConfigKey, KeyType};
 
 use crate::options::{Problems, required};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::rewrite::Rewrite;
 use crate::transform::{Applied, Transform};
 
@@ -31,7 +31,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 #[derive(Debug)]
 struct RegexRouter(Rewrite);
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     Ok(Box::new(RegexRouter(Rewrite::new(config, REGEX, REPLACEMENT)?)))
 }
 

@@ -9,8 +9,8 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, list, optional, replace_null, wrong};
-use crate::place::{Place, filled, map_of, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const EXCLUDE: &str = "exclude";
@@ -29,7 +29,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct ReplaceField {
-    place: Place,
+    place: RecordPart,
     exclude: Vec<String>,
     include: Vec<String>,
     renames: HashMap<String, Arc<str>>,
@@ -37,7 +37,7 @@ struct ReplaceField {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let mut renames = HashMap::new();
     for pair in list(config, RENAMES) {
         match pair.split(':').collect::<Vec<_>>().as_slice() {

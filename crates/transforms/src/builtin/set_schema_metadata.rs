@@ -6,8 +6,8 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Struct, Value};
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, wrong};
-use crate::place::{Place, filled, new_struct};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, new_struct};
 use crate::transform::{Applied, Transform};
 
 const NAME: &str = "schema.name";
@@ -30,14 +30,14 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct SetSchemaMetadata {
-    place: Place,
+    place: RecordPart,
     name: Option<Arc<str>>,
     version: Option<i32>,
     replace_null: bool,
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let name = config.given(NAME).map(str::to_owned).map(Arc::from);
     let version = config
         .given(VERSION)

@@ -7,8 +7,8 @@ use highwater_data::{
 };
 
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, required, wrong};
-use crate::place::{Place, filled, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const FIELD: &str = "field";
@@ -41,7 +41,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 
 #[derive(Debug)]
 struct TimestampConverter {
-    place: Place,
+    place: RecordPart,
     field: Option<String>,
     target: Form,
     format: Option<DateFormat>,
@@ -67,7 +67,7 @@ enum Precision {
     Nanoseconds,
 }
 
-pub(crate) fn make(place: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(place: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let target = match config.text(TARGET) {
         "string" => Form::Text,
         "unix" => Form::Unix,

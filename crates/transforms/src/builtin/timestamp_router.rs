@@ -6,8 +6,8 @@ use highwater_config::{Config, ConfigKey, Importance, KeyType};
 use highwater_data::{DataError, DateFormat};
 
 use crate::options::{Problems, optional, wrong};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 const TOPIC: &str = "topic.format";
@@ -39,7 +39,7 @@ struct TimestampRouter {
     timestamp: DateFormat,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let timestamp =
         DateFormat::new(config.text(TIMESTAMP)).map_err(|what| wrong(TIMESTAMP, what))?;
     Ok(Box::new(TimestampRouter { topic: config.text(TOPIC).to_owned(), timestamp }))

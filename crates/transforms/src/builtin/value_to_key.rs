@@ -5,8 +5,8 @@ use highwater_data::{DataError, Fields, Schema, SchemaAndValue, SchemaMemo, Type
 
 use crate::field_path::{FieldPath, syntax};
 use crate::options::{Problems, REPLACE_NULL, replace_null, required, some_list};
-use crate::place::{Place, map_of, name, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, map_of, name, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "fields";
@@ -26,7 +26,7 @@ struct ValueToKey {
     memo: SchemaMemo,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let field = |name: String| Ok((name.clone(), FieldPath::new(config, FIELDS, &name)?));
     let fields =
         some_list(config, FIELDS)?.into_iter().map(field).collect::<Result<_, Problems>>()?;

@@ -9,8 +9,8 @@ use super::envelope::{AFTER, OP, child, copy, envelope, mistyped, source_text, s
 use super::json_payload::JsonExpander;
 use super::schemas::{NameAdjustment, SchemaPool};
 use crate::options::{Problems, optional, superseded, wrong};
-use crate::place::{Place, new_struct};
 use crate::record::Record;
+use crate::record_part::{RecordPart, new_struct};
 use crate::rewrite::Rewrite;
 use crate::transform::{Applied, Transform};
 
@@ -145,7 +145,7 @@ struct EventRouter {
     schemas: SchemaPool,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     for (old, new) in RENAMED {
         superseded(config, old, new, config.text(old) == config.text(new))?;
     }

@@ -7,8 +7,8 @@ use highwater_data::{Header, Schema, SchemaAndValue, Type, Value};
 
 use super::envelope::{AFTER, BEFORE, child, envelope};
 use crate::options::{Problems, optional};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 const CHANGED: &str = "header.changed.name";
@@ -31,7 +31,7 @@ struct ColumnList {
 #[derive(Debug)]
 struct ExtractChangedRecordState(Vec<ColumnList>);
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let list = |(key, changed)| {
         let header: Arc<str> = config.given(key).filter(|name| !name.trim().is_empty())?.into();
         let names = Type::Array(Some(Schema::new(Type::String).optional(true)));

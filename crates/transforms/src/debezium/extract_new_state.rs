@@ -9,8 +9,8 @@ use super::envelope::{AFTER, BEFORE, child, copy, envelope, text};
 use super::metadata_field::{MetadataField, copy_schema};
 use super::schemas::{SchemaPool, fields_of, struct_like, widened};
 use crate::options::{Problems, REPLACE_NULL, optional, replace_null, superseded};
-use crate::place::{Place, filled, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const MODE: &str = "delete.tombstone.handling.mode";
@@ -88,7 +88,7 @@ struct ExtractNewRecordState {
     reduced_schemas: SchemaPool,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     check_obsolete(config)?;
     let deletes = match config.text(MODE) {
         "drop" => Deletes::Drop,

@@ -5,8 +5,8 @@ use highwater_data::{DataError, Schema, SchemaAndValue, Struct, Type, Value};
 
 use super::schemas::{SchemaPool, fields_of, struct_like};
 use crate::options::{Problems, required, wrong};
-use crate::place::{Place, filled, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
 const HEADERS: &str = "headers";
@@ -40,7 +40,7 @@ struct HeaderToValue {
     schemas: SchemaPool,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let (headers, fields) = (config.list(HEADERS), config.list(FIELDS));
     for (key, names) in [(HEADERS, &headers), (FIELDS, &fields)] {
         if names.is_empty() || names.iter().any(|name| name.contains(' ')) {

@@ -6,8 +6,8 @@ use highwater_data::{DataError, Schema, SchemaAndValue, SchemaMemo, Struct, Type
 use super::envelope::{AFTER, BEFORE, envelope, field};
 use super::schemas::{NameAdjustment, SchemaPool, fields_of, struct_like, widened};
 use crate::options::{Problems, optional, required, wrong};
-use crate::place::{Place, filled, new_struct, struct_of};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled, new_struct, struct_of};
 use crate::rewrite::Rewrite;
 use crate::transform::{Applied, Transform};
 
@@ -49,7 +49,7 @@ struct ByLogicalTableRouter {
     pool: SchemaPool,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let given = |key| !config.text(key).trim().is_empty();
     if let Some(key) = [TOPIC_REGEX, TOPIC_REPLACEMENT].into_iter().find(|key| !given(key)) {
         return Err(wrong(key, "must not be empty"));

@@ -6,8 +6,8 @@ use highwater_data::{DataError, Struct, Value};
 use super::envelope::{AFTER, BEFORE, OP, child, envelope, field, text};
 use super::java_hash::{hash_code, murmur};
 use crate::options::{Problems, optional, required, wrong};
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 use crate::transform::{Applied, Transform};
 
 const FIELDS: &str = "partition.payload.fields";
@@ -37,7 +37,7 @@ struct PartitionRouting {
     hash: fn(&Value) -> Option<i32>,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let split = |path: &str| path.split('.').map(|name| name.trim().to_owned()).collect();
     // A field that is listed twice counts twice.
     let paths: Vec<_> = config.list(FIELDS).into_iter().map(split).collect();

@@ -8,7 +8,7 @@ use highwater_data::{DataError, Fields, Schema, Struct, Type};
 use parking_lot::Mutex;
 
 use crate::options::optional;
-use crate::place::{filled, new_struct};
+use crate::record_part::{filled, new_struct};
 
 /// A field of a schema that is being built.
 pub(super) type NewField = (Arc<str>, Schema);

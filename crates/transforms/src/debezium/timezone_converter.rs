@@ -12,8 +12,8 @@ use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use super::envelope::{AFTER, BEFORE, SOURCE, child, envelope, source_text};
 use crate::options::{Problems, optional, required, wrong};
-use crate::place::{Place, filled};
 use crate::record::Record;
+use crate::record_part::{RecordPart, filled};
 use crate::transform::{Applied, Transform};
 
 const ZONE: &str = "converted.timezone";
@@ -44,7 +44,7 @@ struct TimezoneConverter {
     either: Rules,
 }
 
-pub(crate) fn make(_: Place, config: &Config) -> Result<Box<dyn Transform>, Problems> {
+pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>, Problems> {
     let zone = zone(config.text(ZONE)).ok_or_else(|| {
         wrong(ZONE, "must be an offset such as +02:00, or a region in the system's time zone database (package tzdata)")
     })?;

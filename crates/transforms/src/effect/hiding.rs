@@ -13,8 +13,8 @@ use super::members::{
     ROWS, any_member, at_path, is_change_event, is_source_structure, member, rows,
 };
 use super::profile::{Profile, RowCopy};
-use crate::place::{Place, name, new_struct};
 use crate::record::Record;
+use crate::record_part::{RecordPart, name, new_struct};
 use crate::transform::{Applied, Transform};
 
 /// The headers in which a key change carries the row's other key.
@@ -23,7 +23,7 @@ const KEY_HEADERS: [&str; 2] = ["__debezium.newkey", "__debezium.oldkey"];
 /// The fields that one transform hides.
 #[derive(Debug)]
 pub(crate) struct Hiding {
-    place: Place,
+    place: RecordPart,
     fields: Vec<String>,
     /// Whether the fields are masked. Otherwise they are removed.
     masks: bool,
@@ -58,7 +58,7 @@ impl Hiding {
 
     /// Notes a transform that runs before this one.
     pub(crate) fn follow(&mut self, earlier: &Profile) {
-        if self.place == Place::Value {
+        if self.place == RecordPart::Value {
             self.row_copies.extend_from_slice(&earlier.row_copies);
         }
     }
@@ -151,7 +151,7 @@ impl Hiding {
         mut record: Record,
     ) -> Result<Record, DataError> {
         let has_field = |key: &Value| self.fields.iter().any(|it| member(key, it).is_some());
-        if self.place != Place::Key || !has_field(&record.key.value) {
+        if self.place != RecordPart::Key || !has_field(&record.key.value) {
             return Ok(record);
         }
         for mut header in std::mem::take(&mut record.headers) {

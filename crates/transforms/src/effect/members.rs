@@ -2,8 +2,8 @@
 
 use highwater_data::Value;
 
-use crate::place::name;
 use crate::record::Record;
+use crate::record_part::name;
 
 /// The fields of a change event that hold a row.
 pub(super) const ROWS: [&str; 2] = ["before", "after"];

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::hiding::column_of;
 use super::members::{at_path, has_data, is_change_event, member, rows};
 use super::profile::Profile;
-use crate::place::Place;
 use crate::record::Record;
+use crate::record_part::RecordPart;
 
 /// A flag that stays true once it is set.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct NamedField {
 /// Tracks the effect of one transform on the records that it receives.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    place: Place,
+    place: RecordPart,
     has_paths: bool,
     masks: bool,
     fields: Vec<NamedField>,
@@ -97,7 +97,7 @@ impl Observer {
     }
 
     /// Notes that a transform of the same chain hides these fields.
-    pub(crate) fn hidden_by_chain(&mut self, place: Place, names: &[String]) {
+    pub(crate) fn hidden_by_chain(&mut self, place: RecordPart, names: &[String]) {
         for field in &mut self.fields {
             if place == self.place {
                 field.old_name.take_if(|old| names.contains(old));
@@ -121,7 +121,7 @@ impl Observer {
         }
         let (part, value) = (&self.place.of(record).value, &record.value.value);
         let is_event = is_change_event(value);
-        self.has_events.note(|| is_event && self.place == Place::Value);
+        self.has_events.note(|| is_event && self.place == RecordPart::Value);
         for field in &self.fields {
             let column = column_of(&field.name);
             let in_rows = || is_event && rows(value).any(|row| member(row, column).is_some());
@@ -129,7 +129,7 @@ impl Observer {
                 true => at_path(part, &field.name).is_some(),
                 false => member(part, &field.name).is_some(),
             };
-            let hides_columns = field.is_hidden && self.place == Place::Value;
+            let hides_columns = field.is_hidden && self.place == RecordPart::Value;
             field.found.note(|| in_part() || hides_columns && in_rows());
             field.ambiguous.note(|| hides_columns && !self.masks && in_part() && in_rows());
             if let Some(old) = field.old_name.as_ref().filter(|_| !is_event) {
@@ -138,8 +138,8 @@ impl Observer {
             }
             if field.is_hidden && is_event && !field.is_hidden_elsewhere {
                 field.exposed.note(|| match self.place {
-                    Place::Key => in_rows(),
-                    Place::Value => member(&record.key.value, column).is_some(),
+                    RecordPart::Key => in_rows(),
+                    RecordPart::Value => member(&record.key.value, column).is_some(),
                 });
             }
         }
@@ -168,7 +168,7 @@ impl Observer {
             warnings.push("has not changed any record so far".to_owned());
         }
         let (other, class) =
-            if self.place == Place::Key { ("value", "$Value") } else { ("key", "$Key") };
+            if self.place == RecordPart::Key { ("value", "$Value") } else { ("key", "$Key") };
         for field @ NamedField { name, .. } in &self.fields {
             if !field.found.get() {
                 let hint = match self.has_events.get() && !field.is_hidden {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::members::ROWS;
 use crate::catalog::identify;
-use crate::place::Place;
+use crate::record_part::RecordPart;
 
 /// The kind of keys or values that a converter passes to a sink's transforms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,7 +34,7 @@ pub(crate) enum RowCopy {
 pub(crate) struct Profile {
     /// The class name without its package and its `$Key` or `$Value` suffix.
     pub(crate) kind: &'static str,
-    pub(crate) place: Place,
+    pub(crate) place: RecordPart,
     /// The fields whose values must not pass.
     pub(crate) hidden: Vec<String>,
     /// The other fields.
@@ -65,7 +65,7 @@ impl Profile {
         read.retain(|name| !name.is_empty() && (!has_paths || !name.contains('`')));
         let [hidden, read] =
             [hidden, read].map(|names| names.into_iter().map(str::to_owned).collect());
-        let is_row = |field: &str| place == Place::Value && ROWS.contains(&field.trim());
+        let is_row = |field: &str| place == RecordPart::Value && ROWS.contains(&field.trim());
         let row_copies = match kind {
             "ReplaceField" => list("renames")
                 .filter_map(|pair| pair.split_once(':').filter(|(old, _)| is_row(old)))
@@ -86,7 +86,7 @@ impl Profile {
     /// Returns the reason why the transform can never work in a sink with keys or values of this shape.
     pub(crate) fn mismatch(&self, shape: Shape) -> Option<String> {
         let Self { kind, place, .. } = self;
-        let converter = if *place == Place::Key { "key.converter" } else { "value.converter" };
+        let converter = if *place == RecordPart::Key { "key.converter" } else { "value.converter" };
         if *kind == "PartitionRouting" {
             return Some(format!(
                 "is {kind}, but a sink writes to no partition; move it to the source"
@@ -113,10 +113,10 @@ impl Profile {
     }
 
     /// Returns the shape at `place` after this transform.
-    pub(crate) fn reshape(&self, place: Place, shape: Shape) -> Shape {
+    pub(crate) fn reshape(&self, place: RecordPart, shape: Shape) -> Shape {
         let adds_fields = match self.kind {
             "HoistField" => self.place == place,
-            "ValueToKey" | "EventRouter" => place == Place::Key,
+            "ValueToKey" | "EventRouter" => place == RecordPart::Key,
             _ => false,
         };
         if adds_fields && shape == Shape::Scalar { Shape::Any } else { shape }

@@ -7,7 +7,7 @@ use crate::database::Fields;
 use crate::pair::{Key, natural};
 use crate::read::{look_up, lookup_keys};
 use crate::suspect::{Observation, Suspect};
-use crate::{Difference, Error, Verdict};
+use crate::{Difference, DifferenceKind, Error};
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ impl Comparison<'_> {
             caught_up = if observed.contains(&Observation::Equal) { now } else { caught_up };
             let quiet = round.saturating_duration_since(caught_up);
             // A value that arrived late in the first window needs a second one.
-            let is_decided = |it: &Suspect| it.verdict(window, now).0 != Verdict::Unsettled;
+            let is_decided = |it: &Suspect| it.verdict(window, now).0 != DifferenceKind::Unsettled;
             let needed = if self.suspects().all(is_decided) { window } else { window * 2 };
             if quiet >= needed || round >= began + window * MAX_WINDOWS {
                 self.conclude(now, quiet < window);
@@ -84,7 +84,7 @@ impl Comparison<'_> {
             suspects.sort_by_cached_key(|(key, _)| natural(key));
             for (key, suspect) in suspects {
                 let (verdict, mut columns) = match is_catching_up {
-                    true => (Verdict::Unsettled, Vec::new()),
+                    true => (DifferenceKind::Unsettled, Vec::new()),
                     false => suspect.verdict(self.options.recheck, now),
                 };
                 report.counts[verdict as usize] += suspect.count();

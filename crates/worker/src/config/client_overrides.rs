@@ -4,7 +4,7 @@
 
 use highwater_connector::{ConfigDef, ConfigKey, IGNORED, Problem, nearest};
 
-use super::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, Fate};
+use super::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, OverrideHandling};
 use super::converter_keys;
 use super::keys::worker_keys;
 use super::sink_keys::sink_keys;
@@ -36,7 +36,7 @@ pub(crate) fn listed(without_effect: &[WithoutEffect]) -> String {
 }
 
 /// The treatment of one override with its value.
-enum Verdict {
+enum OverrideOutcome {
     /// The key is a worker key, or its value requests what the worker does anyway.
     Honoured,
     WithoutEffect(&'static str),
@@ -82,8 +82,8 @@ pub(crate) fn is_secret(key: &str) -> bool {
 /// connector with the worker keys `keys`.
 pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<WithoutEffect> {
     let without = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
-        Verdict::WithoutEffect(reason) => Some(WithoutEffect { key: key.clone(), reason }),
-        Verdict::Honoured | Verdict::Refused(_) => None,
+        OverrideOutcome::WithoutEffect(reason) => Some(WithoutEffect { key: key.clone(), reason }),
+        OverrideOutcome::Honoured | OverrideOutcome::Refused(_) => None,
     };
     let options = converter_keys::idle(given).into_iter();
     let options = options.map(|(key, reason)| WithoutEffect { key, reason });
@@ -99,8 +99,8 @@ pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<With
 /// `keys`.
 pub(crate) fn problems(given: &Properties, keys: &[ConfigKey]) -> Vec<Problem> {
     let problem = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
-        Verdict::Refused(message) => Some(Problem { key: key.clone(), message }),
-        Verdict::Honoured | Verdict::WithoutEffect(_) => None,
+        OverrideOutcome::Refused(message) => Some(Problem { key: key.clone(), message }),
+        OverrideOutcome::Honoured | OverrideOutcome::WithoutEffect(_) => None,
     };
     given.iter().filter_map(problem).collect()
 }
@@ -112,20 +112,26 @@ pub(crate) fn without_overrides(given: &Properties, own: &ConfigDef) -> Properti
     others
 }
 
-fn verdict(key: &str, value: &str, keys: &[ConfigKey]) -> Option<Verdict> {
+fn verdict(key: &str, value: &str, keys: &[ConfigKey]) -> Option<OverrideOutcome> {
     if is_of_dead_letters(key) && !is_key(keys, key) {
-        return Some(Verdict::WithoutEffect("this source does not use the dead-letter queue"));
+        return Some(OverrideOutcome::WithoutEffect(
+            "this source does not use the dead-letter queue",
+        ));
     }
     let (client, name) = parted(key)?;
     Some(match group(client, name) {
-        Some(group) if group.met.contains(&value.trim()) => Verdict::Honoured,
+        Some(group) if group.met.contains(&value.trim()) => OverrideOutcome::Honoured,
         Some(group) => match group.fate {
-            Fate::WithoutEffect => Verdict::WithoutEffect(group.reason),
-            Fate::Refused => Verdict::Refused(format!("cannot be overridden: {}", group.reason)),
+            OverrideHandling::WithoutEffect => OverrideOutcome::WithoutEffect(group.reason),
+            OverrideHandling::Refused => {
+                OverrideOutcome::Refused(format!("cannot be overridden: {}", group.reason))
+            }
         },
-        None if is_key(keys, key) => Verdict::Honoured,
-        None if is_key(&sink_keys(), key) => Verdict::WithoutEffect("a source has no consumer"),
-        None => Verdict::Refused(unknown(client, name)),
+        None if is_key(keys, key) => OverrideOutcome::Honoured,
+        None if is_key(&sink_keys(), key) => {
+            OverrideOutcome::WithoutEffect("a source has no consumer")
+        }
+        None => OverrideOutcome::Refused(unknown(client, name)),
     })
 }
 
@@ -142,7 +148,8 @@ fn is_key(keys: &[ConfigKey], key: &str) -> bool {
 fn unknown(client: Client, name: &str) -> String {
     let keys = [worker_keys(), sink_keys()].concat();
     let honoured = keys.iter().filter_map(|key| parted(key.name));
-    let may_be_set = |group: &&ClientSettings| group.fate != Fate::Refused || !group.met.is_empty();
+    let may_be_set =
+        |group: &&ClientSettings| group.fate != OverrideHandling::Refused || !group.met.is_empty();
     let groups = CLIENT_SETTINGS.iter().filter(|group| group.clients.contains(&client));
     let groups = groups.filter(may_be_set);
     let names = groups.flat_map(|group| group.names).copied();

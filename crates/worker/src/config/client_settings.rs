@@ -7,7 +7,7 @@
 //! versions. testing/connect/client_settings.py compares them with those classes.
 
 use Client::{Admin, Consumer, Producer};
-use Fate::{Refused, WithoutEffect};
+use OverrideHandling::{Refused, WithoutEffect};
 
 /// A Kafka client that Kafka Connect runs for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ impl Client {
 
 /// The treatment of an override whose value differs from Highwater's behaviour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum OverrideHandling {
     /// The override is accepted and ignored.
     WithoutEffect,
     /// The configuration is rejected.
@@ -61,7 +61,7 @@ pub struct ClientSettings {
     /// Values that match Highwater's behaviour, and are therefore always accepted.
     pub met: &'static [&'static str],
     /// The treatment of any value that is not in `met`.
-    pub fate: Fate,
+    pub fate: OverrideHandling,
     /// The explanation shown to the user: what Highwater does instead, or why the override is
     /// rejected.
     pub reason: &'static str,
@@ -83,7 +83,7 @@ const fn settings(
     clients: &'static [Client],
     names: &'static [&'static str],
     met: &'static [&'static str],
-    fate: Fate,
+    fate: OverrideHandling,
     reason: &'static str,
 ) -> ClientSettings {
     ClientSettings { clients, names, met, fate, reason }

@@ -41,7 +41,7 @@ impl Stage {
 
 /// The decision about a failed operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum ToleranceDecision {
     /// Retry the operation after this delay.
     Again(Duration),
     /// Skip the record. It is logged and written to the dead-letter queue, if so configured.
@@ -85,17 +85,21 @@ impl ErrorTolerance {
         attempt: u32,
         failing_for: Duration,
         chance: f64,
-    ) -> Verdict {
+    ) -> ToleranceDecision {
         let passing = error.retry == Retry::Backoff;
         if passing && let Some(delay) = self.retry.delay(attempt, failing_for, chance) {
-            return Verdict::Again(delay);
+            return ToleranceDecision::Again(delay);
         }
-        if self.skips && stage.is_of_the_record() { Verdict::Skip } else { Verdict::Stop }
+        if self.skips && stage.is_of_the_record() {
+            ToleranceDecision::Skip
+        } else {
+            ToleranceDecision::Stop
+        }
     }
 
     /// Decides how to handle a record that a sink reports as bad.
-    pub(crate) const fn judge_report(&self) -> Verdict {
-        if self.skips { Verdict::Skip } else { Verdict::Stop }
+    pub(crate) const fn judge_report(&self) -> ToleranceDecision {
+        if self.skips { ToleranceDecision::Skip } else { ToleranceDecision::Stop }
     }
 }
 
@@ -132,30 +136,69 @@ mod tests {
     #[test]
     fn decision_depends_on_stage_error_and_tolerance() {
         let (none, all) = (tolerance(false, Some(SECOND)), tolerance(true, Some(SECOND)));
-        let again = Verdict::Again(Duration::from_millis(300));
+        let again = ToleranceDecision::Again(Duration::from_millis(300));
         for (stage, error, failing_for, with_none, with_all) in [
-            (Stage::ValueConverter, lasting(), Duration::ZERO, Verdict::Stop, Verdict::Skip),
-            (Stage::Transformation, lasting(), Duration::ZERO, Verdict::Stop, Verdict::Skip),
-            (Stage::KeyConverter, lasting(), Duration::ZERO, Verdict::Stop, Verdict::Skip),
-            (Stage::HeaderConverter, lasting(), Duration::ZERO, Verdict::Stop, Verdict::Skip),
-            (Stage::TaskPut, lasting(), Duration::ZERO, Verdict::Stop, Verdict::Stop),
+            (
+                Stage::ValueConverter,
+                lasting(),
+                Duration::ZERO,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Skip,
+            ),
+            (
+                Stage::Transformation,
+                lasting(),
+                Duration::ZERO,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Skip,
+            ),
+            (
+                Stage::KeyConverter,
+                lasting(),
+                Duration::ZERO,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Skip,
+            ),
+            (
+                Stage::HeaderConverter,
+                lasting(),
+                Duration::ZERO,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Skip,
+            ),
+            (
+                Stage::TaskPut,
+                lasting(),
+                Duration::ZERO,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Stop,
+            ),
             (Stage::ValueConverter, passing(), Duration::ZERO, again, again),
             (Stage::TaskPut, passing(), Duration::ZERO, again, again),
-            (Stage::ValueConverter, passing(), SECOND, Verdict::Stop, Verdict::Skip),
-            (Stage::TaskPut, passing(), SECOND, Verdict::Stop, Verdict::Stop),
+            (
+                Stage::ValueConverter,
+                passing(),
+                SECOND,
+                ToleranceDecision::Stop,
+                ToleranceDecision::Skip,
+            ),
+            (Stage::TaskPut, passing(), SECOND, ToleranceDecision::Stop, ToleranceDecision::Stop),
         ] {
             let judge =
                 |tolerance: &ErrorTolerance| tolerance.judge(stage, &error, 1, failing_for, 1.0);
             assert_eq!(judge(&none), with_none, "none: {stage:?} {error} {failing_for:?}");
             assert_eq!(judge(&all), with_all, "all: {stage:?} {error} {failing_for:?}");
         }
-        assert_eq!((none.judge_report(), all.judge_report()), (Verdict::Stop, Verdict::Skip));
+        assert_eq!(
+            (none.judge_report(), all.judge_report()),
+            (ToleranceDecision::Stop, ToleranceDecision::Skip)
+        );
     }
 
     #[test]
     fn transient_error_is_retried_forever_without_a_timeout() {
         let verdict =
             tolerance(true, None).judge(Stage::TaskPut, &passing(), 99, 9999 * SECOND, 0.5);
-        assert!(matches!(verdict, Verdict::Again(_)));
+        assert!(matches!(verdict, ToleranceDecision::Again(_)));
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn transactional_id(group: &str, connector: &str, task: u32) -> Strin
 
 /// A connector's value of Kafka Connect's `exactly.once.support`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Asked {
+pub(crate) enum ExactlyOnceRequirement {
     /// Use exactly-once delivery if the worker has enabled it.
     Requested,
     /// Reject the connector unless it can run with exactly-once delivery.
@@ -62,12 +62,13 @@ pub(crate) enum Asked {
 /// Returns the exactly-once requirements that this worker or this connector cannot meet.
 pub(crate) fn problems(
     support: ExactlyOnceSupport,
-    asked: Asked,
+    asked: ExactlyOnceRequirement,
     delivery: &Delivery,
     connector: &dyn SourceConnector,
     config: &Config,
 ) -> Vec<Problem> {
-    let is_required = asked == Asked::Required || support == ExactlyOnceSupport::Required;
+    let is_required =
+        asked == ExactlyOnceRequirement::Required || support == ExactlyOnceSupport::Required;
     let mut problems = Vec::new();
     if is_required && !support.is_enabled() {
         problems.push(Problem {
@@ -80,7 +81,7 @@ pub(crate) fn problems(
         });
     }
     if is_required && connector.exactly_once(config) == ExactlyOnce::Unsupported {
-        let whose = if asked == Asked::Required { "" } else { " by this worker" };
+        let whose = if asked == ExactlyOnceRequirement::Required { "" } else { " by this worker" };
         problems.push(Problem {
             key: keys::EXACTLY_ONCE.to_owned(),
             message: format!(

@@ -22,7 +22,7 @@ pub(crate) mod worker_config;
 
 pub(crate) use client_overrides::{WithoutEffect, without_effect, without_overrides};
 pub(crate) use converter_keys::{converter_key, converter_options, record_keys, without_parts};
-pub(crate) use error_tolerance::{ErrorTolerance, Stage, Verdict, or_tolerated};
+pub(crate) use error_tolerance::{ErrorTolerance, Stage, ToleranceDecision, or_tolerated};
 pub(crate) use exactly_once::{Boundary, Delivery, Transactions, transactional_id};
 pub(crate) use sink_keys::{
     DEAD_LETTER_KEYS, DEAD_LETTER_REPLICAS, DEAD_LETTERS, DeadLetterSettings, SinkSettings,
@@ -32,6 +32,6 @@ pub(crate) use task_settings::TaskSettings;
 pub(crate) use topic_creation::{TopicCreation, TopicSettings};
 pub(crate) use validation_pool::{Unanswered, none_free};
 pub(crate) use worker_config::{
-    ConverterSetting, DefaultConverters, REQUEST_OVERHEAD, Sending, Sharing, TopicTracking,
-    WorkerConfig, WriterFactory,
+    ConverterSetting, DefaultConverters, ProducerSettings, REQUEST_OVERHEAD, Sharing,
+    TopicTracking, WorkerConfig, WriterFactory,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_connector::{Config, Problem};
 
 use super::error_tolerance::ErrorTolerance;
-use super::exactly_once::{Asked, Boundary, Delivery, Transactions};
+use super::exactly_once::{Boundary, Delivery, ExactlyOnceRequirement, Transactions};
 use super::keys::{
     BUFFER_MEMORY, DELIVERY_TIMEOUT, DRAIN_TIMEOUT, EXACTLY_ONCE, FLUSH_INTERVAL, LINGER,
     MAX_RECORD, OFFSETS_TOPIC, RETENTION_BYTES, RETENTION_MS, TASKS_MAX, TASKS_MAX_ENFORCE,
@@ -15,7 +15,7 @@ use super::keys::{
 };
 use super::size_limits::MAX_RECORD_BYTES;
 use super::topic_creation::TopicCreation;
-use super::worker_config::{Sending, WorkerConfig};
+use super::worker_config::{ProducerSettings, WorkerConfig};
 
 /// The settings with which the worker runs a connector's tasks.
 #[derive(Clone, Debug)]
@@ -31,9 +31,9 @@ pub(crate) struct TaskSettings {
     /// The policy for retrying failures and skipping bad records.
     pub(crate) tolerance: ErrorTolerance,
     /// The producer settings of the task's writer.
-    pub(crate) sending: Sending,
+    pub(crate) sending: ProducerSettings,
     /// The connector's `exactly.once.support`.
-    pub(crate) exactly_once: Asked,
+    pub(crate) exactly_once: ExactlyOnceRequirement,
     /// The delivery guarantee in effect.
     pub(crate) delivery: Delivery,
     /// The trail's `retention.ms`, as text.
@@ -76,15 +76,15 @@ impl TaskSettings {
             offsets_topic: Some(config.text(OFFSETS_TOPIC).to_owned())
                 .filter(|topic| !topic.is_empty()),
             tolerance: ErrorTolerance::of(config),
-            sending: Sending {
+            sending: ProducerSettings {
                 max_record_bytes: max_record_bytes(config),
                 buffer_bytes: usize::try_from(config.int(BUFFER_MEMORY)).unwrap_or(usize::MAX),
                 linger: millis(LINGER),
                 delivery_timeout: millis(DELIVERY_TIMEOUT),
             },
             exactly_once: match config.text(EXACTLY_ONCE) {
-                "required" => Asked::Required,
-                _ => Asked::Requested,
+                "required" => ExactlyOnceRequirement::Required,
+                _ => ExactlyOnceRequirement::Requested,
             },
             delivery: delivery(config, worker),
             retention_ms: config.text(RETENTION_MS).trim().to_owned(),
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn default_producer_settings_match_the_writers_defaults() {
         let (own, writer) = (read(&[]).unwrap().sending, WriterSettings::new("127.0.0.1:9092"));
-        let rest = Sending::up_to(own.max_record_bytes);
+        let rest = ProducerSettings::up_to(own.max_record_bytes);
         for sending in [own, rest] {
             assert_eq!(sending.buffer_bytes, writer.max_in_flight_bytes);
             assert_eq!(sending.linger, writer.linger);

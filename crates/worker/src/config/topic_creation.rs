@@ -32,7 +32,7 @@ const LARGEST_PATTERNS: usize = 1 << 20;
 
 /// Default topic configuration. Retention counts from the append time, so that a snapshot of
 /// ten-year-old rows survives (rule L5).
-const UNSAID: [(&str, &str); 4] = [
+const DEFAULT_TOPIC_CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "delete"),
     ("message.timestamp.type", "LogAppendTime"),
     ("retention.ms", "604800000"),
@@ -128,7 +128,8 @@ pub(crate) fn is_of_a_group(key: &str) -> bool {
 
 fn unsaid_configs(max_record_bytes: usize) -> BTreeMap<String, String> {
     let max_bytes = max_record_bytes.saturating_add(REQUEST_OVERHEAD).to_string();
-    let configs = UNSAID.into_iter().chain([("max.message.bytes", max_bytes.as_str())]);
+    let configs =
+        DEFAULT_TOPIC_CONFIGS.into_iter().chain([("max.message.bytes", max_bytes.as_str())]);
     configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 

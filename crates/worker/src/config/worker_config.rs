@@ -20,7 +20,7 @@ pub type WriterFactory =
 
 /// Producer settings of a writer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sending {
+pub(crate) struct ProducerSettings {
     /// Maximum record size in bytes, including key and headers.
     pub(crate) max_record_bytes: usize,
     /// Maximum bytes of unacknowledged records.
@@ -31,7 +31,7 @@ pub(crate) struct Sending {
     pub(crate) delivery_timeout: Duration,
 }
 
-impl Sending {
+impl ProducerSettings {
     /// Returns the default settings with the given maximum record size.
     pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
         let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));

@@ -6,7 +6,7 @@
 //! are deleted with their files.
 
 use super::Declaration;
-use super::files::{Found, Look};
+use super::files::{FileState, FolderScan};
 use crate::config::debezium;
 use crate::storage::{ConfigState, Mark};
 
@@ -26,7 +26,11 @@ pub(crate) enum Change {
 /// their topics and resources are free. A file counts as removed after two scans have not found it.
 /// It never does while the folder is empty, which may be an unmounted volume. The mark of an
 /// already deleted connector is removed immediately.
-pub(crate) fn changes(configs: &ConfigState, before: Option<&Look>, now: &Look) -> Vec<Change> {
+pub(crate) fn changes(
+    configs: &ConfigState,
+    before: Option<&FolderScan>,
+    now: &FolderScan,
+) -> Vec<Change> {
     let wanted = now.wanted().connectors;
     let ended = configs
         .marks()
@@ -51,11 +55,11 @@ pub(crate) fn changes(configs: &ConfigState, before: Option<&Look>, now: &Look) 
 }
 
 /// Returns true if the file that defined a connector was removed or now defines another connector.
-fn is_gone(mark: &Mark, name: &str, before: Option<&Look>, now: &Look) -> bool {
+fn is_gone(mark: &Mark, name: &str, before: Option<&FolderScan>, now: &FolderScan) -> bool {
     match now.files.get(&mark.file) {
-        Some((_, Found::Read(Ok(declaration)))) => declaration.name != name,
+        Some((_, FileState::Read(Ok(declaration)))) => declaration.name != name,
         // An invalid or half-written file may still define the connector.
-        Some((_, Found::Read(Err(_)) | Found::Unsettled)) => false,
+        Some((_, FileState::Read(Err(_)) | FileState::Unsettled)) => false,
         None => {
             let was = before.is_none_or(|before| before.files.contains_key(&mark.file));
             !was && !now.files.is_empty()

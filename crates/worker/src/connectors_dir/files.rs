@@ -42,7 +42,7 @@ impl Stamp {
 
 /// The state of one file in one scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum FileState {
     /// The file may still be being written. The next scan checks it again.
     Unsettled,
     /// The connector that the file defines, or the error in the file.
@@ -52,11 +52,11 @@ pub(crate) enum Found {
 /// One scan of the folder: all connector files by name. Two consecutive scans are needed to tell
 /// that a recently modified file has stopped changing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Look {
-    pub(crate) files: BTreeMap<String, (Stamp, Found)>,
+pub(crate) struct FolderScan {
+    pub(crate) files: BTreeMap<String, (Stamp, FileState)>,
 }
 
-impl Look {
+impl FolderScan {
     /// Scans `folder`. `before` is the previous scan.
     ///
     /// # Errors
@@ -88,16 +88,16 @@ impl Look {
                         Ok(_) => "the path is not a regular file".to_owned(),
                         Err(error) => format!("the directory cannot be read: {error}"),
                     };
-                    files.insert(name, (Stamp::default(), Found::Read(Err(why))));
+                    files.insert(name, (Stamp::default(), FileState::Read(Err(why))));
                     continue;
                 }
             };
             let known = before.files.get(&name).filter(|(known, _)| *known == stamp);
             let found = match known {
-                Some((_, Found::Read(read))) => Found::Read(read.clone()),
-                Some((_, Found::Unsettled)) => read(format, &entry.path(), &name, stamp),
+                Some((_, FileState::Read(read))) => FileState::Read(read.clone()),
+                Some((_, FileState::Unsettled)) => read(format, &entry.path(), &name, stamp),
                 None if stamp.is_settled() => read(format, &entry.path(), &name, stamp),
-                None => Found::Unsettled,
+                None => FileState::Unsettled,
             };
             files.insert(name, (stamp, found));
         }
@@ -110,9 +110,9 @@ impl Look {
         let Wanted { mut connectors, mut wrong } = Wanted::default();
         for (file, (_, found)) in &self.files {
             match found {
-                Found::Unsettled => {}
-                Found::Read(Err(why)) => drop(wrong.insert(file, why.clone())),
-                Found::Read(Ok(declaration)) => match connectors.entry(&declaration.name) {
+                FileState::Unsettled => {}
+                FileState::Read(Err(why)) => drop(wrong.insert(file, why.clone())),
+                FileState::Read(Ok(declaration)) => match connectors.entry(&declaration.name) {
                     Entry::Vacant(free) => drop(free.insert((file, declaration))),
                     Entry::Occupied(taken) => {
                         let (other, _) = *taken.get();
@@ -141,7 +141,7 @@ pub fn check_connector_files(
     worker: &WorkerConfig,
 ) -> io::Result<BTreeMap<String, String>> {
     // Scan twice, because a recently modified file is read only at the second scan.
-    let look = Look::at(folder, &Look::at(folder, &Look::default())?)?;
+    let look = FolderScan::at(folder, &FolderScan::at(folder, &FolderScan::default())?)?;
     let (plugins, wanted) = (Plugins::new(plugins), look.wanted());
     let refused = wanted.connectors.into_iter().filter_map(|(name, (file, declaration))| {
         let problems = Plan::of(name, &declaration.properties, &[], &plugins, worker).err()?;
@@ -160,18 +160,18 @@ pub(crate) struct Wanted<'a> {
     pub(crate) wrong: BTreeMap<&'a str, String>,
 }
 
-fn read(format: Format, path: &Path, name: &str, stamp: Stamp) -> Found {
+fn read(format: Format, path: &Path, name: &str, stamp: Stamp) -> FileState {
     let text = match text(path, stamp) {
         Ok(Some(text)) => text,
-        Ok(None) => return Found::Unsettled,
-        Err(error) => return Found::Read(Err(error.to_string())),
+        Ok(None) => return FileState::Unsettled,
+        Err(error) => return FileState::Read(Err(error.to_string())),
     };
     let read = format.parse(&text, name.rsplit_once('.').map_or(name, |(stem, _)| stem));
     // A file that an earlier release ran must keep running (rule U5).
     for ambiguity in read.iter().flat_map(|declaration| &declaration.ambiguities) {
         tracing::warn!(file = name, "{ambiguity}");
     }
-    Found::Read(read)
+    FileState::Read(read)
 }
 
 /// Reads a file's text. Returns `None` if the file changes while it is read.

@@ -8,4 +8,4 @@ pub(crate) mod files;
 
 pub(crate) use declaration::Declaration;
 pub(crate) use diff::{Change, changes};
-pub(crate) use files::Look;
+pub(crate) use files::FolderScan;

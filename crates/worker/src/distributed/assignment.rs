@@ -30,14 +30,14 @@ impl Work {
 }
 
 /// Assigned work by member ID.
-pub(crate) type Shares = BTreeMap<String, BTreeSet<Work>>;
+pub(crate) type Assignments = BTreeMap<String, BTreeSet<Work>>;
 
 /// Assigns `wanted` to the members in `running`, which holds the work that each currently runs.
 /// Connectors and tasks are balanced separately. The tasks of one connector are spread out where
 /// the balance permits, and as little work as possible moves.
 ///
 /// A member must stop any work that is not in its new assignment.
-pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Shares) -> Shares {
+pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Assignments) -> Assignments {
     let mut balance = Balance::of(wanted, running);
     if balance.shares.is_empty() {
         return balance.shares;
@@ -51,7 +51,7 @@ pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Shares) -> Shares {
 }
 
 struct Balance {
-    shares: Shares,
+    shares: Assignments,
     /// Work that must stop on its current owner first, with the member that is to receive it.
     leaving: BTreeMap<Work, String>,
 }
@@ -59,14 +59,14 @@ struct Balance {
 impl Balance {
     /// Keeps wanted work where it runs. Work that two members run at once, because one was
     /// disconnected for too long, is revoked from both.
-    fn of(wanted: &BTreeSet<Work>, running: &Shares) -> Self {
+    fn of(wanted: &BTreeSet<Work>, running: &Assignments) -> Self {
         let mut owners: BTreeMap<&Work, usize> = BTreeMap::new();
         for work in running.values().flatten() {
             *owners.entry(work).or_default() += 1;
         }
         let kept = |work: &&Work| wanted.contains(*work) && owners.get(work) == Some(&1);
         let share = |works: &BTreeSet<Work>| works.iter().filter(kept).cloned().collect();
-        let shares: Shares =
+        let shares: Assignments =
             running.iter().map(|(member, works)| (member.clone(), share(works))).collect();
         let contested =
             owners.iter().filter(|(work, count)| **count > 1 && wanted.contains(**work));
@@ -136,13 +136,13 @@ mod tests {
         connectors.iter().flat_map(tasks).collect()
     }
 
-    fn members(names: &[&str]) -> Shares {
+    fn members(names: &[&str]) -> Assignments {
         names.iter().map(|name| ((*name).to_owned(), BTreeSet::new())).collect()
     }
 
     /// Rebalances until all work is assigned, with each member following its assignment. Returns
     /// the result and the number of rounds.
-    fn settle(wanted: &BTreeSet<Work>, mut running: Shares) -> (Shares, usize) {
+    fn settle(wanted: &BTreeSet<Work>, mut running: Assignments) -> (Assignments, usize) {
         for rounds in 1..10 {
             let said = assign(wanted, &running);
             for (member, works) in &said {
@@ -163,11 +163,11 @@ mod tests {
     }
 
     /// Returns true if all wanted work is assigned, so that no further round is needed.
-    fn is_finished(wanted: &BTreeSet<Work>, shares: &Shares) -> bool {
+    fn is_finished(wanted: &BTreeSet<Work>, shares: &Assignments) -> bool {
         wanted.iter().all(|work| shares.values().any(|works| works.contains(work)))
     }
 
-    fn loads(shares: &Shares, kind: impl Fn(&Work) -> bool) -> Vec<usize> {
+    fn loads(shares: &Assignments, kind: impl Fn(&Work) -> bool) -> Vec<usize> {
         shares.values().map(|works| works.iter().filter(|work| kind(work)).count()).collect()
     }
 
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn empty_group_gets_an_empty_assignment() {
-        assert_eq!(assign(&work(&[("a", 1)]), &Shares::new()), Shares::new());
+        assert_eq!(assign(&work(&[("a", 1)]), &Assignments::new()), Assignments::new());
     }
 
     proptest! {
@@ -234,7 +234,7 @@ mod tests {
             let wanted = work(&list);
             let gone = work(&[("gone", 2)]);
             let all: Vec<&Work> = wanted.iter().chain(&gone).collect();
-            let running: Shares = owners
+            let running: Assignments = owners
                 .iter()
                 .enumerate()
                 .map(|(at, has)| {

@@ -12,7 +12,7 @@ use crate::herder::{Herder, Refusal};
 use crate::rest::forward;
 use crate::secrets::Redactor;
 use crate::status::{
-    ConnectorStatus, Impact, NOT_RUNNING, RemoteStatus, STANDS_STILL, Seen, State, Status,
+    ConnectorStatus, Impact, KnownStatus, NOT_RUNNING, RemoteStatus, STANDS_STILL, State, Status,
 };
 use crate::telemetry::Move;
 
@@ -149,9 +149,9 @@ fn of_parts(
 ) -> Vec<Finding> {
     let parts = || std::iter::once(&status.connector).chain(status.tasks.values());
     let mut found = Parts::default();
-    let here = parts().filter_map(Seen::here).filter_map(|part| of_part(part, impact));
+    let here = parts().filter_map(KnownStatus::here).filter_map(|part| of_part(part, impact));
     here.for_each(|finding| found.add("", finding));
-    for part in parts().filter_map(Seen::remote) {
+    for part in parts().filter_map(KnownStatus::remote) {
         let worker = part.said.worker_id.as_str();
         remote(part).into_iter().for_each(|finding| found.add(worker, finding));
     }
@@ -330,8 +330,8 @@ mod tests {
     }
 
     fn status(connector: Status, tasks: Vec<Status>) -> ConnectorStatus {
-        let tasks = (0..).zip(tasks.into_iter().map(Box::new).map(Seen::Here)).collect();
-        ConnectorStatus { connector: Seen::Here(connector.into()), tasks }
+        let tasks = (0..).zip(tasks.into_iter().map(Box::new).map(KnownStatus::Here)).collect();
+        ConnectorStatus { connector: KnownStatus::Here(connector.into()), tasks }
     }
 
     #[test]

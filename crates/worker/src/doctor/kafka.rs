@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use highwater_connector::{Finding, Keeps, Routing, Severity};
+use highwater_connector::{Finding, Retention, Routing, Severity};
 use highwater_kafka::{Admin, KafkaError, OffsetSpec, PartitionDescription, Volume};
 use jiff::Timestamp;
 use tokio::time::timeout;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::herder::Herder;
 
 /// Timeout for all checks of the cluster together.
-const PATIENCE: Duration = Duration::from_secs(20);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of connector topics that are checked.
 const TOPICS: usize = 200;
@@ -62,7 +62,7 @@ pub(crate) async fn examine(herder: &Herder) -> Vec<Finding> {
         findings.extend(admin.volumes().await.unwrap_or_default().iter().filter_map(of_volume));
         findings
     };
-    timeout(PATIENCE, looking).await.unwrap_or_else(|_| vec![silent()])
+    timeout(CHECK_TIMEOUT, looking).await.unwrap_or_else(|_| vec![silent()])
 }
 
 /// Returns the topics that the worker relies on, with their purposes.
@@ -79,7 +79,7 @@ fn topics(herder: &Herder) -> Vec<(String, Use)> {
         let Some(topics) = &plan.topics else { continue };
         more.extend(topics.schema.clone().map(|topic| (topic, true)));
         more.extend(
-            topics.side.iter().map(|side| (side.name.clone(), side.keeps == Keeps::Newest)),
+            topics.side.iter().map(|side| (side.name.clone(), side.keeps == Retention::Newest)),
         );
         more.extend(topics.routing.named().iter().map(|topic| (topic.clone(), false)));
     }
@@ -103,7 +103,8 @@ fn unseen(topic: &str, error: &KafkaError) -> Finding {
 }
 
 fn silent() -> Finding {
-    let what = format!("the cluster did not answer all requests within {} s", PATIENCE.as_secs());
+    let what =
+        format!("the cluster did not answer all requests within {} s", CHECK_TIMEOUT.as_secs());
     let reason = "the remaining checks were skipped";
     Finding::new(
         Severity::Warning,

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use highwater_connector::text::shell_word;
-use highwater_connector::{ConnectorError, ErrorKind, Order, OrderedWrite, Outcome, Retry};
+use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, OperatorAction, Outcome, Retry};
 use highwater_kafka::OutgoingRecord;
 use serde_json::Value;
 
-use super::error::{Refusal, Thing};
-use super::{Herder, Terms};
+use super::error::{Refusal, ResourceKind};
+use super::{Herder, OffsetChangeOptions};
 use crate::plan::SourcePipeline;
 use crate::plugins::silent;
 use crate::storage::{PartitionMove, TargetState, topics};
@@ -76,7 +76,7 @@ impl Herder {
         let unknown = || unknown(name, "order", order);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
-        let given = Order { name: order.to_owned(), arguments: arguments.clone(), offset };
+        let given = OperatorAction { name: order.to_owned(), arguments: arguments.clone(), offset };
         let asked = pipeline.connector.order(&pipeline.config, &given);
         let outcome = self.answer(&pipeline, order, asked).await?.ok_or_else(unknown)?;
         Ok((pipeline, outcome))
@@ -129,11 +129,11 @@ impl Herder {
     async fn write_ordered(
         &self,
         pipeline: &SourcePipeline,
-        write: OrderedWrite,
+        write: ActionWrite,
         who: Option<String>,
     ) -> Result<(), Refusal> {
         match write {
-            OrderedWrite::Record { topic, key, value } => {
+            ActionWrite::Record { topic, key, value } => {
                 let record = OutgoingRecord {
                     topic: topic.into(),
                     partition: Some(0),
@@ -143,20 +143,24 @@ impl Herder {
                 };
                 self.shared.journal.write(vec![record]).await.map_err(Refusal::Log)
             }
-            OrderedWrite::Offset { offset, reason } => {
+            ActionWrite::Offset { offset, reason } => {
                 let (partition, before) =
                     (pipeline.partition.clone(), self.offset_of(pipeline).await?);
                 let change = PartitionMove { partition, before, after: Some(offset) };
                 let plan = self.plan(&pipeline.name).map_err(Refusal::Invalid)?;
-                self.write_offsets(&plan, vec![change], &Terms { reason, who, ..Terms::default() })
-                    .await
+                self.write_offsets(
+                    &plan,
+                    vec![change],
+                    &OffsetChangeOptions { reason, who, ..OffsetChangeOptions::default() },
+                )
+                .await
             }
         }
     }
 }
 
 fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
-    Refusal::Unknown(Thing::Order, format!("Connector {connector} has no {kind} {name}"))
+    Refusal::Unknown(ResourceKind::Order, format!("Connector {connector} has no {kind} {name}"))
 }
 
 /// Rewrites an error that occurred after the connector was stopped, so that it does not claim that

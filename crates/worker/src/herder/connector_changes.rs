@@ -20,7 +20,7 @@ use crate::distributed::Work;
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
-use crate::storage::{Book, Mark, Restart, TargetState, config_records};
+use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records};
 
 /// Time beyond the drain timeout that a request waits for a connector to stop.
 const END_GRACE: Duration = Duration::from_secs(10);
@@ -276,8 +276,9 @@ impl Herder {
             tracing::debug!(%error, "the status topic could not be read to the end");
         }
         let whole = Work::Connector(name.to_owned());
-        let is_stopped =
-            |book: &Book| book.get(&whole).is_some_and(|said| said.state == State::Stopped);
+        let is_stopped = |book: &StoredStatuses| {
+            book.get(&whole).is_some_and(|said| said.state == State::Stopped)
+        };
         drop(self.shared.statuses.subscribe().wait_for(is_stopped).await);
     }
 

@@ -13,7 +13,7 @@ use tracing::Instrument as _;
 use crate::distributed::{Portion, Work};
 use crate::plan::{Plan, TaskPlan};
 use crate::status::{State, Status};
-use crate::task::{Line, Shared, TaskWish, failed, runner};
+use crate::task::{Shared, TaskCommand, TaskHandle, failed, runner};
 use crate::telemetry::counters;
 
 /// Delay before a failed fencing attempt is retried.
@@ -24,7 +24,7 @@ const LEFT: &str = "Shut down by its worker";
 
 /// The desired state of a connector, with the part of it that is assigned to this worker.
 #[derive(Clone)]
-pub(crate) enum ConnectorWish {
+pub(crate) enum ConnectorCommand {
     /// Run the tasks.
     Run(Arc<Plan>, Portion),
     /// Drain the tasks and keep them paused.
@@ -44,7 +44,7 @@ pub(crate) enum ConnectorWish {
 pub(crate) struct Here {
     connector: bool,
     /// The task handles by task ID.
-    tasks: BTreeMap<u32, Line>,
+    tasks: BTreeMap<u32, TaskHandle>,
 }
 
 impl Here {
@@ -62,7 +62,7 @@ impl Here {
 
 /// The worker's handle to a connector's runner.
 pub(crate) struct Handle {
-    wish: watch::Sender<ConnectorWish>,
+    wish: watch::Sender<ConnectorCommand>,
     status: watch::Receiver<Status>,
     here: watch::Receiver<Here>,
     ended: JoinHandle<()>,
@@ -72,7 +72,7 @@ impl Handle {
     /// Spawns the runner of connector `name`. It starts after `predecessor` has exited.
     pub(crate) fn spawn(
         name: &str,
-        wish: ConnectorWish,
+        wish: ConnectorCommand,
         shared: Arc<Shared>,
         predecessor: Option<JoinHandle<()>>,
     ) -> Self {
@@ -103,7 +103,7 @@ impl Handle {
     }
 
     /// Sets the connector's desired state.
-    pub(crate) fn send(&self, wish: ConnectorWish) {
+    pub(crate) fn send(&self, wish: ConnectorCommand) {
         self.wish.send_replace(wish);
     }
 
@@ -135,7 +135,7 @@ impl Handle {
     }
 
     /// Sends the final state, `Leave` or `Vanish`, and returns the runner's join handle.
-    pub(crate) fn end(self, wish: ConnectorWish) -> JoinHandle<()> {
+    pub(crate) fn end(self, wish: ConnectorCommand) -> JoinHandle<()> {
         self.send(wish);
         self.ended
     }
@@ -143,7 +143,7 @@ impl Handle {
 
 /// A local task with its runner and current plan.
 struct Kept {
-    line: Line,
+    line: TaskHandle,
     plan: TaskPlan,
     paused: bool,
     ended: JoinHandle<()>,
@@ -160,8 +160,8 @@ impl Kept {
     }
 }
 
-fn task_wish(plan: &TaskPlan, paused: bool) -> TaskWish {
-    if paused { TaskWish::Pause(plan.clone()) } else { TaskWish::Run(plan.clone()) }
+fn task_wish(plan: &TaskPlan, paused: bool) -> TaskCommand {
+    if paused { TaskCommand::Pause(plan.clone()) } else { TaskCommand::Run(plan.clone()) }
 }
 
 struct ConnectorRunner {
@@ -169,7 +169,7 @@ struct ConnectorRunner {
     version: Option<&'static str>,
     /// The configuration warnings that were last logged.
     warnings: Vec<String>,
-    wishes: watch::Receiver<ConnectorWish>,
+    wishes: watch::Receiver<ConnectorCommand>,
     status: watch::Sender<Status>,
     /// Publishes the parts of the connector that run on this worker.
     here: watch::Sender<Here>,
@@ -183,27 +183,27 @@ impl ConnectorRunner {
     async fn run(mut self) {
         loop {
             let wish = self.wishes.borrow_and_update().clone();
-            let at_rest = matches!(wish, ConnectorWish::Pause(..) | ConnectorWish::Stop(..));
+            let at_rest = matches!(wish, ConnectorCommand::Pause(..) | ConnectorCommand::Stop(..));
             counters::wanted(&self.name, !at_rest);
             match wish {
-                ConnectorWish::Run(plan, portion) => {
+                ConnectorCommand::Run(plan, portion) => {
                     self.take(portion).await;
                     self.enter(&plan, State::Running, &tasks_run(plan.tasks.len())).await;
                     self.keep(&plan, false).await;
                     self.fence_or_change(&plan).await;
                 }
-                ConnectorWish::Pause(plan, portion) => {
+                ConnectorCommand::Pause(plan, portion) => {
                     self.take(portion).await;
                     let activity = "Paused by an operator; nothing is read";
                     self.enter(&plan, State::Paused, activity).await;
                     self.keep(&plan, true).await;
                     self.changed().await;
                 }
-                ConnectorWish::Stop(plan, portion) => {
+                ConnectorCommand::Stop(plan, portion) => {
                     self.take(portion).await;
                     self.stop(plan).await;
                 }
-                ConnectorWish::Refuse(error, portion) => {
+                ConnectorCommand::Refuse(error, portion) => {
                     self.take(portion).await;
                     self.end_all().await;
                     counters::running(&self.name, 0, false);
@@ -211,13 +211,13 @@ impl ConnectorRunner {
                     self.stand(State::Failed, Some(error), &activity).await;
                     self.changed().await;
                 }
-                ConnectorWish::Leave => {
+                ConnectorCommand::Leave => {
                     self.end_tasks(|_, _| true).await;
                     counters::connector_gone(&self.name);
                     self.stand(State::Unassigned, None, LEFT).await;
                     return;
                 }
-                ConnectorWish::Vanish => {
+                ConnectorCommand::Vanish => {
                     self.end_all().await;
                     counters::connector_gone(&self.name);
                     self.vanish().await;
@@ -266,7 +266,7 @@ impl ConnectorRunner {
     /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
         if self.wishes.changed().await.is_err() {
-            let (sender, wishes) = watch::channel(ConnectorWish::Leave);
+            let (sender, wishes) = watch::channel(ConnectorCommand::Leave);
             drop(sender);
             self.wishes = wishes;
         }
@@ -347,7 +347,7 @@ impl ConnectorRunner {
             self.tasks.iter().filter(|(id, kept)| which(**id, kept)).map(|(id, _)| *id).collect();
         for id in &leaving {
             if let Some(kept) = self.tasks.get(id) {
-                kept.line.send(TaskWish::Leave);
+                kept.line.send(TaskCommand::Leave);
             }
         }
         for id in &leaving {

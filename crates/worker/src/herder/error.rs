@@ -12,7 +12,7 @@ pub(crate) enum Refusal {
     /// 404: the connector or its status does not exist.
     NotFound(String),
     /// 404: something other than a connector does not exist.
-    Unknown(Thing, String),
+    Unknown(ResourceKind, String),
     /// 409: the connector already exists.
     Exists(String),
     /// 409: the connector is managed by a file on the server.
@@ -87,7 +87,7 @@ pub(crate) enum Refusal {
 
 /// The kinds of named resource, other than connectors, that a request may fail to find.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Thing {
+pub(crate) enum ResourceKind {
     Task,
     /// An operator action or a report.
     Order,

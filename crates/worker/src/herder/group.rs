@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::Herder;
 use crate::config::Sharing;
 use crate::distributed::{
-    Claim, KIND, LocalAssignment, Membership, PROTOCOL, Peer, Share, Shares, Work, assignment,
+    Assignments, Claim, KIND, LocalAssignment, Membership, PROTOCOL, Peer, Share, Work, assignment,
     protocol,
 };
 
@@ -232,7 +232,7 @@ fn enter(herder: &Arc<Herder>, sharing: &Sharing) -> Member {
         refresh_interval: Duration::ZERO,
         join_timeout: JOIN_TIMEOUT,
     };
-    let protocol = SharingOut {
+    let protocol = AssignmentProtocol {
         herder: Arc::downgrade(herder),
         peer: herder.peer(sharing),
         wanted: BTreeSet::new(),
@@ -286,7 +286,7 @@ async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
 }
 
 /// The group protocol that assigns connectors and tasks.
-struct SharingOut {
+struct AssignmentProtocol {
     herder: Weak<Herder>,
     peer: Peer,
     /// All work as of the last assignment.
@@ -294,7 +294,7 @@ struct SharingOut {
 }
 
 #[async_trait]
-impl GroupProtocol for SharingOut {
+impl GroupProtocol for AssignmentProtocol {
     fn kind(&self) -> &'static str {
         KIND
     }
@@ -320,7 +320,7 @@ impl GroupProtocol for SharingOut {
         self.wanted = herder.wanted.borrow().clone();
         let claims: BTreeMap<String, Claim> = members.into_iter().filter_map(claim).collect();
         warn_of_namesakes(&claims);
-        let running: Shares =
+        let running: Assignments =
             claims.iter().map(|(id, claim)| (id.clone(), claim.has.clone())).collect();
         let shares = assignment::assign(&self.wanted, &running);
         herder.round.send_replace(round(&claims, &shares));
@@ -367,7 +367,7 @@ fn warn_of_namesakes(claims: &BTreeMap<String, Claim>) {
     }
 }
 
-fn round(claims: &BTreeMap<String, Claim>, shares: &Shares) -> Round {
+fn round(claims: &BTreeMap<String, Claim>, shares: &Assignments) -> Round {
     let claimed = claims.values().flat_map(|claim| claim.has.clone()).collect();
     let owned = |(id, works): (&String, &BTreeSet<Work>)| {
         let place = claims.get(id).map(|claim| claim.worker.clone());

@@ -19,10 +19,10 @@ mod transform_check;
 mod validation;
 
 pub(crate) use connector_changes::Put;
-pub(crate) use error::{Refusal, Thing};
+pub(crate) use error::{Refusal, ResourceKind};
 pub(crate) use health::Health;
 pub(crate) use moves::{Approval, MoveRequest};
-pub(crate) use offset_changes::{Terms, Wanted};
+pub(crate) use offset_changes::{OffsetChangeOptions, Wanted};
 pub(crate) use reconciler::Reconciler;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,10 +40,10 @@ use crate::config::{WorkerConfig, keys};
 use crate::distributed::{LocalAssignment, Portion, Work};
 use crate::plan::{Division, PlanCache, Planned, task_plan};
 use crate::plugins::{Plugin, Plugins, Properties, listed};
-use crate::status::{ConnectorStatus, RemoteStatus, Seen, Status, StoredStatus};
+use crate::status::{ConnectorStatus, KnownStatus, RemoteStatus, Status, StoredStatus};
 use crate::storage::{ConfigState, Effect, Replay, TargetState, status_store};
 use crate::task::Shared;
-use connector_runner::ConnectorWish;
+use connector_runner::ConnectorCommand;
 use group::{Joined, Round};
 use health::LogProbe;
 use reconciler::Folder;
@@ -221,23 +221,24 @@ impl Herder {
         let remote = |said: &StoredStatus| {
             // This worker wrote the status earlier, for work that it no longer owns.
             if said.worker_id == self.shared.worker.worker_id {
-                return Seen::Here(Status::let_go().into());
+                return KnownStatus::Here(Status::let_go().into());
             }
             let worker = assignment.whereabouts(&said.worker_id);
-            Seen::Remote(RemoteStatus { said: said.clone(), worker })
+            KnownStatus::Remote(RemoteStatus { said: said.clone(), worker })
         };
         let others = status_store::of_connector(&book, name)
             .filter(|(id, _)| !assignment.has(&Work::Task(name.to_owned(), *id)));
-        let mut tasks: BTreeMap<u32, Seen> = others.map(|(id, said)| (id, remote(said))).collect();
+        let mut tasks: BTreeMap<u32, KnownStatus> =
+            others.map(|(id, said)| (id, remote(said))).collect();
         let (own, own_tasks) = own.unzip();
-        let here = own.filter(|_| assignment.has(&whole)).map(|own| Seen::Here(own.into()));
+        let here = own.filter(|_| assignment.has(&whole)).map(|own| KnownStatus::Here(own.into()));
         let connector = here.or_else(|| book.get(&whole).map(remote));
         // A connector that has not been assigned yet still exists.
         let exists = self.configs().properties(name).is_some();
-        let nobodys = || exists.then(|| Seen::Here(Status::unassigned().into()));
+        let nobodys = || exists.then(|| KnownStatus::Here(Status::unassigned().into()));
         let connector = connector.or_else(nobodys);
         let own_tasks = own_tasks.into_iter().flatten();
-        tasks.extend(own_tasks.map(|(id, status)| (id, Seen::Here(status.into()))));
+        tasks.extend(own_tasks.map(|(id, status)| (id, KnownStatus::Here(status.into()))));
         match connector {
             Some(connector) => Ok(ConnectorStatus { connector, tasks }),
             None => Err(Refusal::NotFound(format!("No status found for connector {name}"))),
@@ -289,12 +290,12 @@ impl Herder {
         self.runners.steer(name, |portion| self.wish(name, portion));
     }
 
-    fn wish(&self, name: &str, portion: Portion) -> ConnectorWish {
+    fn wish(&self, name: &str, portion: Portion) -> ConnectorCommand {
         match (self.configs().target(name), self.plan(name)) {
-            (TargetState::Stopped, plan) => ConnectorWish::Stop(plan.ok(), portion),
-            (TargetState::Started, Ok(plan)) => ConnectorWish::Run(plan, portion),
-            (TargetState::Paused, Ok(plan)) => ConnectorWish::Pause(plan, portion),
-            (_, Err(problems)) => ConnectorWish::Refuse(unplannable(name, &problems), portion),
+            (TargetState::Stopped, plan) => ConnectorCommand::Stop(plan.ok(), portion),
+            (TargetState::Started, Ok(plan)) => ConnectorCommand::Run(plan, portion),
+            (TargetState::Paused, Ok(plan)) => ConnectorCommand::Pause(plan, portion),
+            (_, Err(problems)) => ConnectorCommand::Refuse(unplannable(name, &problems), portion),
         }
     }
 }

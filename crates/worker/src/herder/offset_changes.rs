@@ -23,7 +23,7 @@ pub(crate) struct Wanted {
 
 /// The options and audit details of an offset change.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Terms {
+pub(crate) struct OffsetChangeOptions {
     /// Whether changes may be skipped. `None` leaves that to the source.
     pub(crate) allow_skip: Option<bool>,
     /// The operator's reason, stored with the offset.
@@ -79,7 +79,7 @@ impl Herder {
         &self,
         name: &str,
         wanted: Vec<Wanted>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         self.await_stop(name).await;
         let _turn = self.turn().await?;
@@ -96,7 +96,11 @@ impl Herder {
     ///
     /// # Errors
     /// As [`Self::alter_offsets`].
-    pub(crate) async fn reset_offsets(&self, name: &str, terms: &Terms) -> Result<(), Refusal> {
+    pub(crate) async fn reset_offsets(
+        &self,
+        name: &str,
+        terms: &OffsetChangeOptions,
+    ) -> Result<(), Refusal> {
         self.await_stop(name).await;
         let _turn = self.turn().await?;
         let plan = self.stopped(name)?;
@@ -155,7 +159,7 @@ impl Herder {
         plan: &Plan,
         stored: &[StoredOffset],
         wanted: Vec<Wanted>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         // Validate concurrently, because other changes are waiting for the lock.
         let edits = wanted.into_iter().map(|wanted| self.edit(plan, stored, wanted, terms));
@@ -168,7 +172,7 @@ impl Herder {
         &self,
         plan: &Plan,
         changes: Vec<PartitionMove>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         let mut records = self.history_record(&plan.name, changes.clone(), terms).await?;
         for PartitionMove { partition, after, .. } in &changes {
@@ -186,7 +190,7 @@ impl Herder {
         plan: &Plan,
         stored: &[StoredOffset],
         wanted: Wanted,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<PartitionMove, Refusal> {
         let Wanted { partition, offset } = wanted;
         let is_stored = stored.iter().any(|stored| stored.partition == partition);
@@ -211,7 +215,7 @@ impl Herder {
         &self,
         planned: &Arc<SourcePipeline>,
         change: OffsetChange,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<Option<SourceOffset>, Refusal> {
         let pipeline = planned.fresh(&self.config).await.map_err(Refusal::Connector)?;
         let asked = match terms.allow_skip {

@@ -14,11 +14,11 @@ use tokio::time::{Instant, timeout};
 
 use super::Herder;
 use super::error::Refusal;
-use crate::connectors_dir::{Change, Declaration, Look, changes};
+use crate::connectors_dir::{Change, Declaration, FolderScan, changes};
 use crate::storage::Mark;
 
 /// Time after which an unfinished folder scan is reported.
-const LOOK_PATIENCE: Duration = Duration::from_secs(30);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Delay before a rejected change is retried although its file is unchanged. Its preconditions may
 /// have changed.
@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(crate) struct FolderState {
     /// The latest scan. `None` before the first.
-    look: Option<Look>,
+    look: Option<FolderScan>,
     /// Errors by file name. The empty name stands for the folder itself.
     wrong: BTreeMap<String, String>,
 }
@@ -140,7 +140,7 @@ struct ReconcileLoop {
     herder: Arc<Herder>,
     folder: PathBuf,
     /// The previous scan. `None` before the first.
-    before: Option<Look>,
+    before: Option<FolderScan>,
     /// Rejected changes by file name: the definition, the error and the time of the attempt.
     refused: BTreeMap<String, (Declaration, String, Instant)>,
 }
@@ -163,24 +163,24 @@ impl ReconcileLoop {
 
     /// Scans the folder. A scan that hangs is reported and awaited, so that blocked threads do not
     /// accumulate.
-    async fn look(&self) -> Result<Look, String> {
+    async fn look(&self) -> Result<FolderScan, String> {
         let (folder, before) = (self.folder.clone(), self.before.clone().unwrap_or_default());
-        let mut looking = tokio::task::spawn_blocking(move || Look::at(&folder, &before));
+        let mut looking = tokio::task::spawn_blocking(move || FolderScan::at(&folder, &before));
         loop {
-            match timeout(LOOK_PATIENCE, &mut looking).await {
+            match timeout(SCAN_TIMEOUT, &mut looking).await {
                 Ok(Ok(look)) => {
                     return look.map_err(|error| format!("the directory cannot be read: {error}"));
                 }
                 Ok(Err(error)) => return Err(format!("the directory scan failed: {error}")),
                 Err(_) => self.herder.folder.tell(BTreeMap::from([(
                     String::new(),
-                    format!("the directory scan did not finish within {LOOK_PATIENCE:?}"),
+                    format!("the directory scan did not finish within {SCAN_TIMEOUT:?}"),
                 )])),
             }
         }
     }
 
-    async fn follow(&mut self, look: Result<Look, String>, stopped: &watch::Receiver<bool>) {
+    async fn follow(&mut self, look: Result<FolderScan, String>, stopped: &watch::Receiver<bool>) {
         let look = match look {
             Ok(look) => look,
             Err(why) => return self.herder.folder.tell(BTreeMap::from([(String::new(), why)])),
@@ -205,7 +205,7 @@ impl ReconcileLoop {
     }
 
     /// Returns an error message if the folder is empty although connectors were created from it.
-    fn empty(&self, look: &Look) -> Option<String> {
+    fn empty(&self, look: &FolderScan) -> Option<String> {
         let configs = self.herder.configs();
         let made = configs.marks().keys().filter(|name| configs.properties(name).is_some()).count();
         (look.files.is_empty() && made > 0).then(|| {

@@ -14,8 +14,8 @@ use crate::distributed::LocalAssignment;
 use crate::plan::{Division, PlanCache, Planned, task_plan};
 use crate::plugins::{Plugins, Properties};
 use crate::storage::{
-    ActiveTopics, Book, Cluster, ConfigState, OffsetTopics, Replay, TargetState, config_records,
-    journal, status_store, topics,
+    ActiveTopics, Cluster, ConfigState, OffsetTopics, Replay, StoredStatuses, TargetState,
+    config_records, journal, status_store, topics,
 };
 use crate::task::{Fences, RetentionProbe, Shared};
 use crate::telemetry::MeterRegistry;
@@ -145,8 +145,8 @@ async fn read_statuses(
     cluster: &Cluster,
     topic: &str,
     active_topics: &ActiveTopics,
-) -> Result<(Book, Replay), KafkaError> {
-    let mut book = Book::new();
+) -> Result<(StoredStatuses, Replay), KafkaError> {
+    let mut book = StoredStatuses::new();
     let mut tail = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
     tail.catch_up(&mut |record| {
         status_store::apply(&mut book, record.key.as_deref(), record.value.as_deref());

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::connector_runner::{ConnectorWish, Handle, Here};
+use super::connector_runner::{ConnectorCommand, Handle, Here};
 use crate::distributed::{LocalAssignment, Portion};
 use crate::status::{Blocked, State, Status, unconfirmed_since};
 use crate::task::Shared;
@@ -46,11 +46,11 @@ impl Runners {
 
     /// Sends the desired state to a connector's runner, spawning one if needed. If no part of the
     /// connector is assigned here, stops the runner instead.
-    pub(crate) fn steer(&self, name: &str, wish: impl FnOnce(Portion) -> ConnectorWish) {
+    pub(crate) fn steer(&self, name: &str, wish: impl FnOnce(Portion) -> ConnectorCommand) {
         let mut kept = self.kept.lock();
         let portion = self.shared.assignment.borrow().portion(name);
         if portion.is_empty() {
-            kept.leave(name, ConnectorWish::Leave);
+            kept.leave(name, ConnectorCommand::Leave);
             return;
         }
         let wish = wish(portion);
@@ -66,13 +66,14 @@ impl Runners {
 
     /// Stops the runner of a deleted connector.
     pub(crate) fn vanish(&self, name: &str) {
-        self.kept.lock().leave(name, ConnectorWish::Vanish);
+        self.kept.lock().leave(name, ConnectorCommand::Vanish);
     }
 
     /// Drains all tasks, and waits until all runners have exited.
     pub(crate) async fn end_all(&self) {
         let Kept { running, leaving } = std::mem::take(&mut *self.kept.lock());
-        let ending: Vec<_> = running.into_values().map(|it| it.end(ConnectorWish::Leave)).collect();
+        let ending: Vec<_> =
+            running.into_values().map(|it| it.end(ConnectorCommand::Leave)).collect();
         for ended in ending.into_iter().chain(leaving.into_values()) {
             drop(ended.await);
         }
@@ -154,7 +155,7 @@ impl Runners {
 }
 
 impl Kept {
-    fn leave(&mut self, name: &str, wish: ConnectorWish) {
+    fn leave(&mut self, name: &str, wish: ConnectorCommand) {
         if let Some(handle) = self.running.remove(name) {
             self.leaving.insert(name.to_owned(), handle.end(wish));
         }

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::Herder;
 use super::error::Refusal;
-use super::offset_changes::{Terms, Wanted};
+use super::offset_changes::{OffsetChangeOptions, Wanted};
 use crate::plan::SinkPipeline;
 use crate::plugins::{isolated, silent};
 use crate::storage::{PartitionMove, StoredOffset};
@@ -48,7 +48,7 @@ impl Herder {
         &self,
         pipeline: &Arc<SinkPipeline>,
         wanted: Vec<Wanted>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         let wishes: Wishes = wanted.iter().map(wish).collect::<Result<_, _>>()?;
         self.check_partitions(pipeline, &wishes).await?;
@@ -80,7 +80,7 @@ impl Herder {
     pub(crate) async fn reset_sink_offsets(
         &self,
         pipeline: &Arc<SinkPipeline>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<(), Refusal> {
         self.check_group(pipeline).await?;
         let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
@@ -97,7 +97,7 @@ impl Herder {
         &self,
         pipeline: &Arc<SinkPipeline>,
         wishes: &Wishes,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<Vec<OutgoingRecord>, Refusal> {
         let committed =
             self.shared.cluster.admin.group_offsets(&pipeline.sink.consumer.group).await;

@@ -13,7 +13,7 @@ use super::Herder;
 use super::restore::{self, wanted_tasks};
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{State, Status};
-use crate::storage::{ConfigState, Effect, News, Restart, status_store};
+use crate::storage::{ConfigState, Effect, Restart, WatermarkWatch, status_store};
 use crate::telemetry::LogLevel;
 
 /// Delay before retrying a state topic that could not be read.
@@ -46,7 +46,7 @@ impl Herder {
         }
     }
 
-    async fn news(&self, topic: Topic) -> Result<News, KafkaError> {
+    async fn news(&self, topic: Topic) -> Result<WatermarkWatch, KafkaError> {
         match topic {
             Topic::Configs => self.config_tail.lock().await.news().await,
             Topic::Statuses => self.status_tail.lock().await.news().await,
@@ -255,7 +255,11 @@ async fn follow(herder: Weak<Herder>, topic: Topic) {
     }
 }
 
-async fn while_new(herder: &Weak<Herder>, topic: Topic, mut news: News) -> Result<(), KafkaError> {
+async fn while_new(
+    herder: &Weak<Herder>,
+    topic: Topic,
+    mut news: WatermarkWatch,
+) -> Result<(), KafkaError> {
     while news.wait().await {
         let Some(herder) = herder.upgrade() else { return Ok(()) };
         herder.read(topic).await?;

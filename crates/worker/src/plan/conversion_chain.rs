@@ -28,7 +28,7 @@ pub(crate) struct Failure {
 }
 
 /// A converter for a record's key, value or headers.
-struct Placed {
+struct RoleConverter {
     role: Role,
     class: String,
     converter: Converter,
@@ -37,9 +37,9 @@ struct Placed {
 
 /// A connector's converters and transforms. It has no `Debug`, because options can be secrets.
 pub(crate) struct ConversionChain {
-    key: Placed,
-    value: Placed,
-    header: Placed,
+    key: RoleConverter,
+    value: RoleConverter,
+    header: RoleConverter,
     pub(crate) chain: Arc<Chain>,
     /// Removes resolved secrets from error messages.
     redactor: Redactor,
@@ -62,10 +62,11 @@ impl ConversionChain {
         problems.extend(misspelt(properties));
         let is_wrong = !problems.is_empty();
         let mut keep = |found: Vec<Problem>| problems.extend(found);
-        let key = Placed::new(Role::Key, properties, &defaults.key).map_err(&mut keep).ok();
-        let value = Placed::new(Role::Value, properties, &defaults.value).map_err(&mut keep).ok();
+        let key = RoleConverter::new(Role::Key, properties, &defaults.key).map_err(&mut keep).ok();
+        let value =
+            RoleConverter::new(Role::Value, properties, &defaults.value).map_err(&mut keep).ok();
         let header =
-            Placed::new(Role::Header, properties, &defaults.header).map_err(&mut keep).ok();
+            RoleConverter::new(Role::Header, properties, &defaults.header).map_err(&mut keep).ok();
         let chain = Chain::new(properties).map_err(&mut keep).ok();
         match (key, value, header, chain) {
             (Some(key), Some(value), Some(header), Some(chain)) if !is_wrong => Ok(Self {
@@ -159,7 +160,7 @@ impl ConversionChain {
     }
 }
 
-impl Placed {
+impl RoleConverter {
     fn new(
         role: Role,
         properties: &Properties,

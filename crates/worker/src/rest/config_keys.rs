@@ -4,7 +4,7 @@
 use highwater_connector::{ConfigKey, Importance, KeyType};
 use highwater_data::Role;
 
-use super::definitions::Described;
+use super::definitions::KeyDefinition;
 use crate::config::{
     DefaultConverters, client_overrides, converter_key, keys, record_keys, sink_keys,
 };
@@ -17,7 +17,7 @@ const CONVERTERS: [(Role, &str); 3] =
 const PLUGIN_VERSION: &str = "plugin.version";
 
 /// Returns the plugin's keys that do not depend on a configuration.
-pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<Described> {
+pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<KeyDefinition> {
     let is_sink = matches!(plugin, Plugin::Sink(_));
     let mut all = plugin.config().keys().to_vec();
     all.extend(keys::worker_keys());
@@ -33,10 +33,10 @@ pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<Described> {
         all.retain(|key| !keys::is_of_sources(key.name));
         all.extend(sink_keys());
     }
-    all.iter().map(|key| of_version(Described::of_connector(key), plugin.version())).collect()
+    all.iter().map(|key| of_version(KeyDefinition::of_connector(key), plugin.version())).collect()
 }
 
-fn of_version(key: Described, version: &str) -> Described {
+fn of_version(key: KeyDefinition, version: &str) -> KeyDefinition {
     if key.name != keys::PLUGIN_VERSION {
         return key;
     }
@@ -48,19 +48,19 @@ pub(crate) fn of_config(
     plugin: &Plugin,
     given: &Properties,
     defaults: &DefaultConverters,
-) -> Vec<Described> {
+) -> Vec<KeyDefinition> {
     let mut all = of_plugin(plugin);
     let known = |key: &str| all.iter().any(|known| known.name == key);
     let overrides = given.keys().filter(|key| client_overrides::is_override(key) && !known(key));
     let overrides = overrides.filter(|key| key.len() <= MAX_NAME_BYTES).take(MAX_DESCRIBED);
-    let overrides: Vec<_> = overrides.map(|key| Described::of_override(key)).collect();
+    let overrides: Vec<_> = overrides.map(|key| KeyDefinition::of_override(key)).collect();
     all.extend(overrides);
     if !plugin.has_values() {
         return all;
     }
     for (role, kind) in CONVERTERS {
         let (at, default) = (converter_key(role), &defaults.of(role).class);
-        let place = ConverterPlace { at, classes: kinds::classes(kind), default: default.clone() };
+        let place = ConverterKey { at, classes: kinds::classes(kind), default: default.clone() };
         all = all.into_iter().map(|key| place.refined(key, given)).collect();
         let options = place.keys(given);
         all.retain(|key| options.iter().all(|option| option.name != key.name));
@@ -79,13 +79,13 @@ const MAX_DESCRIBED: usize = 100;
 const MAX_NAME_BYTES: usize = 255;
 
 /// A key that selects a converter, with the available classes and the default.
-struct ConverterPlace {
+struct ConverterKey {
     at: &'static str,
     classes: Vec<String>,
     default: String,
 }
 
-impl ConverterPlace {
+impl ConverterKey {
     fn class<'a>(&'a self, given: &Properties) -> Option<&'a str> {
         let named = given.get(self.at).unwrap_or(&self.default);
         kinds::resolved(&self.classes, named.trim())
@@ -97,7 +97,7 @@ impl ConverterPlace {
 
     /// Adds defaults and recommended values to the converter key and its version key. Returns other
     /// keys unchanged.
-    fn refined(&self, key: Described, given: &Properties) -> Described {
+    fn refined(&self, key: KeyDefinition, given: &Properties) -> KeyDefinition {
         if key.name == self.at {
             key.with_default(Some(self.default.clone())).recommending(self.classes.clone())
         } else if key.name != self.version_key() {
@@ -111,7 +111,7 @@ impl ConverterPlace {
 
     /// Returns the option keys of the configured converter. The default converter has none here,
     /// because the worker sets its options.
-    fn keys(&self, given: &Properties) -> Vec<Described> {
+    fn keys(&self, given: &Properties) -> Vec<KeyDefinition> {
         let version = given.get(&self.version_key()).map_or(VERSION, |version| version.trim());
         if !given.contains_key(self.at) || version != VERSION {
             return Vec::new();
@@ -120,7 +120,7 @@ impl ConverterPlace {
         let place = self.at.split('.').next().unwrap_or_default();
         let prefix = format!("{}.", self.at);
         let described = |key: &ConfigKey| {
-            let described = Described::of_converter(key).behind(&prefix);
+            let described = KeyDefinition::of_converter(key).behind(&prefix);
             let is_place = key.name == "converter.type";
             if is_place { described.implying(place.to_owned()) } else { described }
         };
@@ -136,7 +136,7 @@ struct Links {
 }
 
 impl Links {
-    fn keys(&self, given: &Properties) -> Vec<Described> {
+    fn keys(&self, given: &Properties) -> Vec<KeyDefinition> {
         let listed = given.get(self.list).map(String::as_str).unwrap_or_default();
         let mut names: Vec<&str> = Vec::new();
         for name in listed.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -148,7 +148,7 @@ impl Links {
         names.into_iter().flat_map(|name| self.keys_of(name, given)).collect()
     }
 
-    fn keys_of(&self, name: &str, given: &Properties) -> Vec<Described> {
+    fn keys_of(&self, name: &str, given: &Properties) -> Vec<KeyDefinition> {
         let prefix = format!("{}.{name}.", self.list);
         let classes = kinds::classes(self.kind);
         let class = given.get(&format!("{prefix}type"));
@@ -157,26 +157,26 @@ impl Links {
         let version = class.is_some().then(|| VERSION.to_owned());
         let title = |what| format!("{} {what} for {name}", self.title);
         let mut keys = vec![
-            Described::of_transform(&TYPE).titled(title("type")).recommending(classes),
-            Described::of_transform(&VERSION_KEY)
+            KeyDefinition::of_transform(&TYPE).titled(title("type")).recommending(classes),
+            KeyDefinition::of_transform(&VERSION_KEY)
                 .titled(title("version"))
                 .recommending(version.iter().cloned().collect())
                 .with_default(version),
         ];
         keys.extend(class.map(|class| self.options(&class)).unwrap_or_default());
         let group = format!("{}{}: {name}", self.list[..1].to_uppercase(), &self.list[1..]);
-        let placed = |(order, key): (i32, Described)| key.behind(&prefix).within(&group, order);
+        let placed = |(order, key): (i32, KeyDefinition)| key.behind(&prefix).within(&group, order);
         (0..).zip(keys).map(placed).collect()
     }
 
     /// Returns the options of a class, in display order.
-    fn options(&self, class: &str) -> Vec<Described> {
+    fn options(&self, class: &str) -> Vec<KeyDefinition> {
         let mut keys = kinds::keys_of_transform(class).unwrap_or_default();
         if self.kind == "transformation" {
             keys.extend([PREDICATE, NEGATE]);
         }
-        let mut options: Vec<_> = keys.iter().map(Described::of_transform).collect();
-        options.sort_by_cached_key(Described::rank);
+        let mut options: Vec<_> = keys.iter().map(KeyDefinition::of_transform).collect();
+        options.sort_by_cached_key(KeyDefinition::rank);
         options
     }
 }
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn configured_converter_adds_its_keys() {
         let given: Properties = [("key.converter".to_owned(), "StringConverter".to_owned())].into();
-        let place = ConverterPlace {
+        let place = ConverterKey {
             at: "key.converter",
             classes: kinds::classes("converter"),
             default: "JsonConverter".to_owned(),

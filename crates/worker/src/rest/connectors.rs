@@ -13,9 +13,9 @@ use super::request::{Body, Configuration, Form, Given, Params, Segments, Text, t
 use super::{Answer, App};
 use crate::config::debezium;
 use crate::config::masking;
-use crate::herder::{Herder, Put, Refusal, Terms, Thing};
+use crate::herder::{Herder, OffsetChangeOptions, Put, Refusal, ResourceKind};
 use crate::plugins::{Plugin, Properties};
-use crate::status::{ConnectorStatus, Seen, State as TaskState};
+use crate::status::{ConnectorStatus, KnownStatus, State as TaskState};
 use crate::storage::{Restart as Anew, TargetState};
 
 /// Handles `GET /connectors`. `expand` may be repeated, and unknown values are ignored.
@@ -143,7 +143,7 @@ pub(crate) async fn delete(
     }
     let released = herder.release(&name).await?;
     // The offset can no longer be resumed from, and would make a new connector of this name fail.
-    let terms = Terms {
+    let terms = OffsetChangeOptions {
         allow_skip: Some(true),
         reason: "the source resources for this offset were released".to_owned(),
         who,
@@ -178,7 +178,7 @@ pub(crate) async fn restart(
     let status = herder
         .status(&name)
         .map_err(|_| Refusal::NotFound(format!("Unknown connector: {name}")))?;
-    let affected = |part: &Seen| !query.only_failed || part.state() == TaskState::Failed;
+    let affected = |part: &KnownStatus| !query.only_failed || part.state() == TaskState::Failed;
     let connector = affected(&status.connector);
     let tasks: Vec<u32> = status
         .tasks
@@ -237,7 +237,7 @@ pub(crate) async fn task_status(
     Segments((name, task)): Segments<(String, String)>,
 ) -> Answer {
     let text = || format!("No status found for task {name}-{task}");
-    let missing = || Refusal::Unknown(Thing::Task, text());
+    let missing = || Refusal::Unknown(ResourceKind::Task, text());
     let status = herder.status(&name).map_err(|_| Refusal::NotFound(text()))?;
     let id = task.parse().map_err(|_| missing())?;
     let found = status.task_json(id, &herder.config.worker_id, version(&herder, &name));
@@ -252,7 +252,12 @@ pub(crate) async fn restart_task(
     let status = herder.status(&name).map_err(|_| unknown())?;
     match task.parse() {
         Ok(id) if status.tasks.contains_key(&id) => herder.restart_task(&name, id)?,
-        _ => return Err(Refusal::Unknown(Thing::Task, format!("Unknown task: {name}-{task}"))),
+        _ => {
+            return Err(Refusal::Unknown(
+                ResourceKind::Task,
+                format!("Unknown task: {name}-{task}"),
+            ));
+        }
     }
     Ok(StatusCode::NO_CONTENT)
 }

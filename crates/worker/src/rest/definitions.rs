@@ -9,7 +9,7 @@ use crate::plugins::{Properties, kinds};
 use crate::secrets::{MASK, is_reference};
 
 /// A configuration key's definition, with its display properties.
-pub(crate) struct Described {
+pub(crate) struct KeyDefinition {
     pub(crate) name: String,
     /// Kafka Connect's name for the key's type.
     kind: &'static str,
@@ -28,7 +28,7 @@ pub(crate) struct Described {
     implied: Option<String>,
 }
 
-impl Described {
+impl KeyDefinition {
     /// Describes a connector key.
     pub(crate) fn of_connector(key: &ConfigKey) -> Self {
         let mut described = Self::of(key, key_groups::of_connectors(key.name)).titled_bare();
@@ -193,7 +193,7 @@ impl Described {
 }
 
 /// Returns the groups of these keys, in order of first appearance.
-pub(crate) fn groups(keys: &[Described]) -> Vec<&str> {
+pub(crate) fn groups(keys: &[KeyDefinition]) -> Vec<&str> {
     let mut groups: Vec<&str> = Vec::new();
     for group in keys.iter().filter_map(|key| key.group.as_deref()) {
         if !groups.contains(&group) {
@@ -280,8 +280,8 @@ mod tests {
         ConfigKey::new(name, key_type, Some("1"), Importance::Low, "")
     }
 
-    fn number(name: &'static str, max: i64) -> Described {
-        Described::of_connector(&key(name, KeyType::Int { min: 0, max }))
+    fn number(name: &'static str, max: i64) -> KeyDefinition {
+        KeyDefinition::of_connector(&key(name, KeyType::Int { min: 0, max }))
     }
 
     #[test]
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_never_shown_back() {
-        let pin = Described::of_connector(&key("pin", KeyType::Password));
+        let pin = KeyDefinition::of_connector(&key("pin", KeyType::Password));
         let given = Properties::from([("pin".to_owned(), "1234".to_owned())]);
         assert_eq!(pin.value(&given, &[])["value"], MASK);
         let mistyped = Problem { key: "pin".to_owned(), message: "is not known".to_owned() };
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn values_are_normalized_for_their_type() {
         let shown =
-            |name, key_type, text| Described::of_connector(&key(name, key_type)).shown(text);
+            |name, key_type, text| KeyDefinition::of_connector(&key(name, key_type)).shown(text);
         let read = |text: &str| Some(text.to_owned());
         assert_eq!(shown("a", KeyType::String, "  shop "), read("shop"));
         assert_eq!(shown("a", KeyType::List, " b ,c"), read("b,c"));
@@ -330,7 +330,7 @@ mod tests {
         let replicas = KeyType::Int { min: -1, max: 32_767 };
         assert_eq!(shown("topic.replication.factor", replicas, "40000"), None);
         let classes = ["org.example.JsonConverter".to_owned()].to_vec();
-        let converter = Described::of_connector(&key("key.converter", KeyType::String));
+        let converter = KeyDefinition::of_connector(&key("key.converter", KeyType::String));
         let converter = converter.recommending(classes);
         assert_eq!(converter.shown("JsonConverter"), read("org.example.JsonConverter"));
         assert_eq!(converter.shown("Nope"), None);

@@ -6,12 +6,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use crate::herder::{Refusal, Thing};
+use crate::herder::{Refusal, ResourceKind};
 use crate::status::error_json;
 use crate::storage::log_error;
 use crate::telemetry::LogLevel;
 
-impl Thing {
+impl ResourceKind {
     const fn code(self) -> &'static str {
         match self {
             Self::Task => "TASK_NOT_FOUND",
@@ -214,13 +214,13 @@ mod tests {
         );
         for refusal in [
             Refusal::NotFound(text()),
-            Refusal::Unknown(Thing::Plugin, text()),
-            Refusal::Unknown(Thing::Logger, text()),
-            Refusal::Unknown(Thing::LogLevel, text()),
+            Refusal::Unknown(ResourceKind::Plugin, text()),
+            Refusal::Unknown(ResourceKind::Logger, text()),
+            Refusal::Unknown(ResourceKind::LogLevel, text()),
             Refusal::Exists(text()),
             Refusal::BadRequest(text()),
             Refusal::Unreadable { why: text(), form: "a body" },
-            Refusal::Unknown(Thing::Task, text()),
+            Refusal::Unknown(ResourceKind::Task, text()),
             Refusal::NotStopped("shop".to_owned()),
             Refusal::GroupInUse {
                 connector: text(),
@@ -261,9 +261,9 @@ mod tests {
 
     #[test]
     fn logger_errors_have_their_own_code_and_list_all_levels() {
-        let logger = Refusal::Unknown(Thing::Logger, String::new()).parts();
+        let logger = Refusal::Unknown(ResourceKind::Logger, String::new()).parts();
         assert_eq!(logger["code"], "LOGGER_NOT_FOUND");
-        let level = Refusal::Unknown(Thing::LogLevel, String::new()).parts();
+        let level = Refusal::Unknown(ResourceKind::LogLevel, String::new()).parts();
         let remedy = level["do"].as_str().unwrap();
         assert!(LogLevel::ALL.iter().all(|level| remedy.contains(level.name())), "{remedy}");
     }

@@ -49,7 +49,7 @@ pub struct Caller(pub String);
 
 /// The worker that must handle a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Doer {
+enum ForwardTarget {
     Here,
     /// The worker at this URL.
     There(String),
@@ -65,9 +65,9 @@ pub(crate) async fn forwarded(
 ) -> Response {
     let (mut parts, body) = request.into_parts();
     let url = match doer(&herder, &mut parts).await {
-        Doer::Here => return next.run(Request::from_parts(parts, body)).await,
-        Doer::There(url) => url,
-        Doer::Nobody => return Refusal::rebalancing().into_response(),
+        ForwardTarget::Here => return next.run(Request::from_parts(parts, body)).await,
+        ForwardTarget::There(url) => url,
+        ForwardTarget::Nobody => return Refusal::rebalancing().into_response(),
     };
     let tls = herder.config.sharing.as_ref().map(|sharing| sharing.tls.clone());
     let answer = bring(&url, &tls.unwrap_or_default(), parts, body).await;
@@ -82,9 +82,9 @@ pub(crate) async fn forwarded(
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
-async fn doer(herder: &Herder, parts: &mut Parts) -> Doer {
+async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
     if parts.method.is_safe() || parts.uri.path().ends_with("/topics/reset") {
-        return Doer::Here;
+        return ForwardTarget::Here;
     }
     let params = RawPathParams::from_request_parts(parts, &()).await.ok();
     let param = |wanted| {
@@ -93,24 +93,24 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> Doer {
     };
     let connector = param("connector");
     if connector.is_none() && parts.uri.path() != "/connectors" {
-        return Doer::Here;
+        return ForwardTarget::Here;
     }
     let task = param("task").and_then(|id| id.parse().ok()).zip(connector);
     let assignment = herder.assignment().clone();
     if let Some((id, name)) = task {
         let work = Work::Task(name, id);
         if assignment.has(&work) {
-            return Doer::Here;
+            return ForwardTarget::Here;
         }
         if assignment.leads() {
             let owner = herder.round.borrow().owner(&work).cloned();
-            return owner.map_or(Doer::Here, |owner| Doer::There(owner.url));
+            return owner.map_or(ForwardTarget::Here, |owner| ForwardTarget::There(owner.url));
         }
     }
     match assignment.leader() {
-        _ if assignment.leads() => Doer::Here,
-        Some(leader) => Doer::There(leader.url.clone()),
-        None => Doer::Nobody,
+        _ if assignment.leads() => ForwardTarget::Here,
+        Some(leader) => ForwardTarget::There(leader.url.clone()),
+        None => ForwardTarget::Nobody,
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::request::{Body, Given, Params, Segments};
 use super::{Answer, App};
-use crate::herder::{Refusal, Thing};
+use crate::herder::{Refusal, ResourceKind};
 use crate::storage::{LOGGER, record};
 use crate::telemetry::{LogLevel, Logger, ROOT};
 
@@ -27,7 +27,7 @@ pub(crate) async fn list(State(herder): App) -> Json<Value> {
 
 pub(crate) async fn get(State(herder): App, Segments(name): Segments<String>) -> Answer {
     let found = herder.config.loggers.all().get(canonical(&name)).copied();
-    let missing = || Refusal::Unknown(Thing::Logger, format!("Logger {name} not found."));
+    let missing = || Refusal::Unknown(ResourceKind::Logger, format!("Logger {name} not found."));
     found.map(shown).map(Json).ok_or_else(missing)
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn set(
         Refusal::BadRequest("Desired 'level' parameter was not specified in request.".to_owned())
     })?;
     let level = LogLevel::from_name(&wanted).ok_or_else(|| {
-        Refusal::Unknown(Thing::LogLevel, format!("invalid log level '{wanted}'."))
+        Refusal::Unknown(ResourceKind::LogLevel, format!("invalid log level '{wanted}'."))
     })?;
     let name = canonical(&name);
     if query.scope.eq_ignore_ascii_case("cluster") {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::request::{Body, Form, Segments, Text};
 use super::{Answer, App, Requester};
-use crate::herder::{Approval, MoveRequest, Terms};
+use crate::herder::{Approval, MoveRequest, OffsetChangeOptions};
 
 pub(crate) const PLAN: &str = "/highwater/v1/connectors/{connector}/offsets/plan";
 pub(crate) const APPLY: &str = "/highwater/v1/connectors/{connector}/offsets/apply";
@@ -63,7 +63,7 @@ pub(crate) async fn apply(
     Body(body): Body<ApplyBody>,
 ) -> Answer {
     let ApplyBody { to, partition, hash, reason, allow_skip, resume } = body;
-    let terms = Terms { reason, who, ..Terms::default() };
+    let terms = OffsetChangeOptions { reason, who, ..OffsetChangeOptions::default() };
     let approval = Approval { hash, allow_skip, resume: resume == Some(true), terms };
     herder.apply_move(&name, &request(to, partition), &approval).await.map(Json)
 }

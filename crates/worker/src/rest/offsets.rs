@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::request::{Body, Form, Params, Segments};
 use super::{Answer, App, Requester};
-use crate::herder::{Refusal, Terms, Wanted};
+use crate::herder::{OffsetChangeOptions, Refusal, Wanted};
 
 /// Query parameters of an offset change, a Highwater extension.
 #[derive(Deserialize)]
@@ -20,8 +20,8 @@ pub(crate) struct ChangeQuery {
 }
 
 impl ChangeQuery {
-    fn by(self, Requester(who): Requester) -> Terms {
-        Terms { allow_skip: self.allow_skip, reason: self.reason, who, summary: None }
+    fn by(self, Requester(who): Requester) -> OffsetChangeOptions {
+        OffsetChangeOptions { allow_skip: self.allow_skip, reason: self.reason, who, summary: None }
     }
 }
 

@@ -6,11 +6,11 @@ use highwater_connector::Problem;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::definitions::{self, Described};
+use super::definitions::{self, KeyDefinition};
 use super::request::{Body, Configuration, Params, Segments, truth};
 use super::{Answer, App, config_keys};
 use crate::config::keys;
-use crate::herder::{Refusal, Thing};
+use crate::herder::{Refusal, ResourceKind};
 use crate::plugins::{Part, Plugin, Properties, VERSION, kinds};
 
 /// Query parameters of the plugin list. By default, only connectors are listed.
@@ -52,25 +52,28 @@ pub(crate) async fn config(
     Params(wanted): Params<Wanted>,
 ) -> Answer {
     let (keys, version) = described(herder.plugins.find(&name), &name)
-        .ok_or_else(|| Refusal::Unknown(Thing::Plugin, format!("Unknown plugin {name}.")))?;
+        .ok_or_else(|| Refusal::Unknown(ResourceKind::Plugin, format!("Unknown plugin {name}.")))?;
     if let Some(wanted) = wanted.version.filter(|wanted| wanted != version && wanted != "latest") {
         return Err(Refusal::BadRequest(format!(
             "Plugin {name} not found that matches the version range {wanted}, available versions: \
              [{version}]"
         )));
     }
-    Ok(Json(keys.iter().map(Described::definition).collect()))
+    Ok(Json(keys.iter().map(KeyDefinition::definition).collect()))
 }
 
 /// Returns the keys and version of a connector, converter, transform or predicate.
-fn described(connector: Option<&Plugin>, class: &str) -> Option<(Vec<Described>, &'static str)> {
+fn described(
+    connector: Option<&Plugin>,
+    class: &str,
+) -> Option<(Vec<KeyDefinition>, &'static str)> {
     if let Some(plugin) = connector {
         return Some((config_keys::of_plugin(plugin), plugin.version()));
     }
     let converter = kinds::keys_of_converter(class);
     let keys = match &converter {
-        Some(keys) => keys.iter().map(Described::of_converter).collect(),
-        None => kinds::keys_of_transform(class)?.iter().map(Described::of_transform).collect(),
+        Some(keys) => keys.iter().map(KeyDefinition::of_converter).collect(),
+        None => kinds::keys_of_transform(class)?.iter().map(KeyDefinition::of_transform).collect(),
     };
     Some((keys, VERSION))
 }
@@ -145,7 +148,7 @@ fn stem(class: &str) -> &str {
 
 fn verdict(
     class: &str,
-    defined: &[Described],
+    defined: &[KeyDefinition],
     given: &Properties,
     mut problems: Vec<Problem>,
 ) -> Value {
@@ -153,7 +156,7 @@ fn verdict(
         let message = "is required and has no default".to_owned();
         problems.push(Problem::new(keys::NAME, message));
     }
-    let known = |key: &Described| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
+    let known = |key: &KeyDefinition| json!({ "definition": key.definition(), "value": key.value(given, &problems) });
     let stray = problems
         .iter()
         .filter(|problem| defined.iter().all(|key| key.name != problem.key))

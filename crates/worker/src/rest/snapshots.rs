@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::request::{Body, Form, Segments};
 use super::{Answer, App};
-use crate::herder::{Refusal, Thing};
+use crate::herder::{Refusal, ResourceKind};
 
 pub(crate) const PATH: &str = "/highwater/v1/connectors/{connector}/snapshots";
 
@@ -51,8 +51,8 @@ fn answer(name: &str, answer: Result<Value, Refusal>) -> Answer {
             answer.as_object_mut().map(|members| members.remove("stopped"));
             Ok(Json(answer))
         }
-        Err(Refusal::Unknown(Thing::Order, _)) => Err(Refusal::Unknown(
-            Thing::Order,
+        Err(Refusal::Unknown(ResourceKind::Order, _)) => Err(Refusal::Unknown(
+            ResourceKind::Order,
             format!("Connector {name} does not support snapshots; only database sources do"),
         )),
         Err(refusal) => Err(refusal),

@@ -68,7 +68,8 @@ impl SecretProviders {
     /// Returns a problem for each reference that cannot be resolved. It has the key, the reference
     /// and the cause, but never a secret.
     pub(crate) fn resolve(&self, given: &Properties) -> Result<Resolved, Vec<Problem>> {
-        let mut look = Look { providers: self, files: BTreeMap::new(), found: Vec::new() };
+        let mut look =
+            SecretResolver { providers: self, files: BTreeMap::new(), found: Vec::new() };
         let (mut properties, mut problems) = (given.clone(), Vec::new());
         for (key, value) in properties.iter_mut().filter(|(_, value)| has_reference(value)) {
             let resolved = if NAMES.contains(&key.as_str()) {
@@ -106,13 +107,13 @@ pub(crate) struct Resolved {
 
 /// One pass over a configuration's references. Each properties file is read once, so that a user
 /// name and password from it are consistent.
-struct Look<'a> {
+struct SecretResolver<'a> {
     providers: &'a SecretProviders,
     files: BTreeMap<String, Properties>,
     found: Vec<String>,
 }
 
-impl Look<'_> {
+impl SecretResolver<'_> {
     fn value(&mut self, value: &str) -> Result<String, String> {
         let mut resolved = String::with_capacity(value.len());
         for piece in pieces(value) {

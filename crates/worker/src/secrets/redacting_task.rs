@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkOffsets,
-    SinkProgress, SinkRecord, SinkTask, SinkTrouble, SourceItem, SourceTask, Start,
+    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkFailure,
+    SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem, SourceTask, Start,
     TableDescription, TaskStore, TopicPartition,
 };
 
@@ -121,10 +121,10 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
         self.inner.progress(accepted)
     }
 
-    fn trouble(&self) -> Option<SinkTrouble> {
+    fn trouble(&self) -> Option<SinkFailure> {
         Some(match self.inner.trouble()? {
-            SinkTrouble::Stalled(error) => SinkTrouble::Stalled(self.redactor.error(error)),
-            SinkTrouble::Failed(error) => SinkTrouble::Failed(self.redactor.error(error)),
+            SinkFailure::Stalled(error) => SinkFailure::Stalled(self.redactor.error(error)),
+            SinkFailure::Failed(error) => SinkFailure::Failed(self.redactor.error(error)),
         })
     }
 

@@ -62,14 +62,14 @@ fn facts_json(facts: &[Fact]) -> Value {
 
 /// The status of a connector instance or task, as this worker knows it.
 #[derive(Clone, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum KnownStatus {
     /// It is assigned to this worker.
     Here(Box<Status>),
     /// It runs on another worker, which last reported this status.
     Remote(RemoteStatus),
 }
 
-impl Seen {
+impl KnownStatus {
     pub(crate) fn state(&self) -> State {
         match self {
             Self::Here(status) => status.state,
@@ -113,15 +113,16 @@ impl Seen {
 /// The statuses of a connector instance and of its tasks, by task ID.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectorStatus {
-    pub(crate) connector: Seen,
-    pub(crate) tasks: BTreeMap<u32, Seen>,
+    pub(crate) connector: KnownStatus,
+    pub(crate) tasks: BTreeMap<u32, KnownStatus>,
 }
 
 impl ConnectorStatus {
     /// Returns the first state other than RUNNING among the connector and its tasks. Otherwise
     /// returns RUNNING, or UNASSIGNED if there are no tasks.
     pub(crate) fn state(&self) -> State {
-        let mut states = [&self.connector].into_iter().chain(self.tasks.values()).map(Seen::state);
+        let mut states =
+            [&self.connector].into_iter().chain(self.tasks.values()).map(KnownStatus::state);
         let otherwise = if self.tasks.is_empty() { State::Unassigned } else { State::Running };
         states.find(|state| *state != State::Running).unwrap_or(otherwise)
     }
@@ -130,10 +131,10 @@ impl ConnectorStatus {
     /// retained data, a task's report is shown.
     pub(crate) fn connector_json(&self, worker_id: &str, version: Option<&str>) -> Value {
         let mut shown = self.connector.clone();
-        if let Seen::Here(status) = &mut shown
+        if let KnownStatus::Here(status) = &mut shown
             && status.held.is_none()
         {
-            let mut own = self.tasks.values().filter_map(Seen::here);
+            let mut own = self.tasks.values().filter_map(KnownStatus::here);
             status.held = own.find_map(|task| task.held.clone());
         }
         Value::Object(shown.json(worker_id, version))
@@ -341,7 +342,7 @@ mod tests {
 
     #[test]
     fn status_has_kafka_connects_fields_and_a_highwater_member() {
-        let task = || Seen::Here(entered(State::Running, None).into());
+        let task = || KnownStatus::Here(entered(State::Running, None).into());
         let tasks = [(0, task()), (1, task())].into();
         let status = ConnectorStatus { connector: task(), tasks };
         let tasks = status.tasks_json("w:1", Some("0.1.0"));
@@ -358,9 +359,9 @@ mod tests {
     fn only_the_failed_task_has_a_trace_with_all_error_fields() {
         let error = ConnectorError::stop("X_1", ErrorKind::Data, "a row is odd", "mend it");
         let running = || entered(State::Running, None);
-        let failed = Seen::Here(entered(State::Failed, Some(error)).into());
-        let tasks = [(0, Seen::Here(running().into())), (1, failed)].into();
-        let status = ConnectorStatus { connector: Seen::Here(running().into()), tasks };
+        let failed = KnownStatus::Here(entered(State::Failed, Some(error)).into());
+        let tasks = [(0, KnownStatus::Here(running().into())), (1, failed)].into();
+        let status = ConnectorStatus { connector: KnownStatus::Here(running().into()), tasks };
         assert_eq!(status.connector_json("w", None).get("trace"), None);
         let tasks = status.tasks_json("w", None);
         assert_eq!(tasks[0].get("trace"), None);
@@ -389,8 +390,9 @@ mod tests {
         assert_eq!(status.ours()["hold"], Value::Null);
         status.held = Some(Held::now(Err("it is away".to_owned())));
         assert!(status.ours()["hold"]["says"].as_str().unwrap().ends_with("unknown: it is away"));
-        let tasks = [(0, Seen::Here(status.clone().into()))].into();
-        let of_task = ConnectorStatus { connector: Seen::Here(Status::unassigned().into()), tasks };
+        let tasks = [(0, KnownStatus::Here(status.clone().into()))].into();
+        let of_task =
+            ConnectorStatus { connector: KnownStatus::Here(Status::unassigned().into()), tasks };
         let shown = of_task.connector_json("w", None);
         assert!(shown["highwater"]["hold"].is_object(), "what is kept for the task: {shown}");
         status.enter(State::Unassigned, None, "Opening the source");

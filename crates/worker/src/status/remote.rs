@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::impact::Impact;
 use super::state::{State, status_json};
-use super::trace::{self, Told};
+use super::trace::{self, TraceError};
 use crate::secrets::Redactor;
 
 /// Finding code for a paused or stopped connector.
@@ -59,7 +59,7 @@ impl RemoteStatus {
     }
 
     /// Returns the error parsed from the trace, if a Highwater worker wrote it.
-    fn told(&self) -> Option<Told> {
+    fn told(&self) -> Option<TraceError> {
         trace::told(self.said.trace.as_deref()?)
     }
 
@@ -99,7 +99,7 @@ impl RemoteStatus {
             return Some(self.gone(group, redactor));
         }
         let told = self.told().unwrap_or_else(|| self.untold(redactor));
-        let Told { code, what, kept, remedy } = told;
+        let TraceError { code, what, kept, remedy } = told;
         match state {
             State::Failed => Some(Finding::new(
                 Severity::Error,
@@ -127,9 +127,9 @@ impl RemoteStatus {
     }
 
     /// Builds an error from a trace that is not in Highwater's format.
-    fn untold(&self, redactor: &Redactor) -> Told {
+    fn untold(&self, redactor: &Redactor) -> TraceError {
         let headline = self.headline().unwrap_or_else(|| "no cause was reported".to_owned());
-        Told {
+        TraceError {
             code: "TASK_FAILED_ELSEWHERE".to_owned(),
             what: redactor.text(&headline),
             kept: "the stored position and everything already in the log".to_owned(),
@@ -163,7 +163,7 @@ mod tests {
     use highwater_connector::{ConnectorError, ErrorKind};
 
     use super::*;
-    use crate::status::local::Seen;
+    use crate::status::local::KnownStatus;
 
     const JAVA: &str = "org.apache.kafka.connect.errors.ConnectException: no login with s3cret word\n\tat a.B.c(D.java:1)";
 
@@ -251,6 +251,6 @@ mod tests {
         let java = says(part(State::Failed, Some(JAVA), at()));
         assert!(java.starts_with("org.apache.kafka") && !java.contains("(ask"), "{java}");
         assert!(says(part(State::Running, None, Whereabouts::Gone)).contains("has left the group"));
-        assert_eq!(Seen::Remote(failed).restarting().state(), State::Restarting);
+        assert_eq!(KnownStatus::Remote(failed).restarting().state(), State::Restarting);
     }
 }

@@ -11,14 +11,14 @@ const LONGEST: usize = 1_000;
 
 /// An error (rule U3) parsed from a trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Told {
+pub(crate) struct TraceError {
     pub(crate) code: String,
     pub(crate) what: String,
     pub(crate) kept: String,
     pub(crate) remedy: String,
 }
 
-impl Told {
+impl TraceError {
     /// Returns the error's fields in the JSON form of a local error.
     pub(crate) fn json(&self) -> Value {
         let Self { code, what, kept, remedy } = self;
@@ -28,7 +28,7 @@ impl Told {
 
 /// Parses `CODE: what. Kept: kept. Do: remedy.`, the text form of an error. Returns `None` for any
 /// other trace.
-pub(crate) fn told(trace: &str) -> Option<Told> {
+pub(crate) fn told(trace: &str) -> Option<TraceError> {
     let (code, rest) = trace.split_once(": ")?;
     let (rest, remedy) = rest.rsplit_once(". Do: ")?;
     let (what, kept) = rest.rsplit_once(". Kept: ")?;
@@ -38,7 +38,7 @@ pub(crate) fn told(trace: &str) -> Option<Told> {
     }
     let remedy = remedy.strip_suffix('.').unwrap_or(remedy);
     let [what, kept, remedy] = [what, kept, remedy].map(bounded);
-    is_code(code).then(|| Told { code: code.to_owned(), what, kept, remedy })
+    is_code(code).then(|| TraceError { code: code.to_owned(), what, kept, remedy })
 }
 
 /// Returns the first line of a trace, such as an exception and its message.
@@ -72,7 +72,7 @@ mod tests {
     fn error_trace_round_trips() {
         let error = ConnectorError::stop("X_1", ErrorKind::Data, "row 7: a. Kept: x", "mend it")
             .keeping("everything before it");
-        let expected = Told {
+        let expected = TraceError {
             code: "X_1".to_owned(),
             what: "row 7: a. Kept: x".to_owned(),
             kept: "everything before it".to_owned(),

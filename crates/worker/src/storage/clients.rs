@@ -10,7 +10,7 @@ use highwater_kafka::{
 };
 use parking_lot::Mutex;
 
-use crate::config::{REQUEST_OVERHEAD, Sending, WorkerConfig, WriterFactory};
+use crate::config::{ProducerSettings, REQUEST_OVERHEAD, WorkerConfig, WriterFactory};
 
 /// Connections to the log.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ impl Cluster {
     /// Creates a writer with these producer settings. It is transactional if `transactions` is set.
     pub(crate) fn writer(
         &self,
-        sending: Sending,
+        sending: ProducerSettings,
         transactions: Option<TransactionSettings>,
     ) -> Result<Box<dyn Writer>, KafkaError> {
         let mut settings = WriterSettings::new(self.reader.bootstrap());

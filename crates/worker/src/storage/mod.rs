@@ -23,6 +23,6 @@ pub(crate) use move_history::{Move, PartitionMove};
 pub(crate) use offset_store::StoredOffset;
 pub(crate) use offset_topics::OffsetTopics;
 pub(crate) use record::{journal, record};
-pub(crate) use replay::{News, Replay};
-pub(crate) use status_store::{Book, Speaker};
+pub(crate) use replay::{Replay, WatermarkWatch};
+pub(crate) use status_store::{StatusAuthor, StoredStatuses};
 pub(crate) use target_state::TargetState;

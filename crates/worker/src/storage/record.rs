@@ -3,7 +3,7 @@
 use highwater_kafka::{Journal, OutgoingRecord};
 
 use super::clients::Cluster;
-use crate::config::Sending;
+use crate::config::ProducerSettings;
 
 /// Maximum size of a state record. It allows for a configuration with a large certificate.
 const MAX_RECORD_BYTES: usize = 4 << 20;
@@ -11,7 +11,7 @@ const MAX_RECORD_BYTES: usize = 4 << 20;
 /// Returns a journal for writing state records.
 pub(crate) fn journal(cluster: &Cluster) -> Journal {
     let cluster = cluster.clone();
-    Journal::new(move || cluster.writer(Sending::up_to(MAX_RECORD_BYTES), None))
+    Journal::new(move || cluster.writer(ProducerSettings::up_to(MAX_RECORD_BYTES), None))
 }
 
 /// Returns a state record with a text key, and a JSON value or a tombstone.

@@ -46,12 +46,12 @@ impl Replay {
     }
 
     /// Subscribes to new records in any partition.
-    pub(crate) async fn news(&self) -> Result<News, KafkaError> {
+    pub(crate) async fn news(&self) -> Result<WatermarkWatch, KafkaError> {
         let mut edges = Vec::with_capacity(self.next.len());
         for (partition, _) in (0..).zip(&self.next) {
             edges.push(self.reader.watch(&self.topic, partition).await?);
         }
-        Ok(News(edges))
+        Ok(WatermarkWatch(edges))
     }
 
     /// Calls `each` for every record since the last call, in order within each partition.
@@ -71,9 +71,9 @@ impl Replay {
 }
 
 /// Watches of the watermarks of a topic's partitions.
-pub(crate) struct News(Vec<watch::Receiver<Watermarks>>);
+pub(crate) struct WatermarkWatch(Vec<watch::Receiver<Watermarks>>);
 
-impl News {
+impl WatermarkWatch {
     /// Waits until a watermark changes. Returns false if the topic no longer exists.
     pub(crate) async fn wait(&mut self) -> bool {
         let each = self.0.iter_mut().map(|edges| Box::pin(edges.changed()));

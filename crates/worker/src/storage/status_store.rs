@@ -15,11 +15,11 @@ const CONNECTOR: &str = "status-connector-";
 const TASK: &str = "status-task-";
 
 /// The statuses of all connectors and tasks, as far as the topic has been read.
-pub(crate) type Book = BTreeMap<Work, StoredStatus>;
+pub(crate) type StoredStatuses = BTreeMap<Work, StoredStatus>;
 
 /// The worker that reports a status, with its group generation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Speaker<'a> {
+pub(crate) struct StatusAuthor<'a> {
     pub(crate) worker_id: &'a str,
     pub(crate) generation: i32,
 }
@@ -45,7 +45,7 @@ impl Work {
         &self,
         topic: &str,
         status: &Status,
-        speaker: Speaker<'_>,
+        speaker: StatusAuthor<'_>,
         version: Option<&str>,
     ) -> OutgoingRecord {
         let value = json!({
@@ -65,7 +65,7 @@ impl Work {
 }
 
 /// Applies one record of the status topic. Unreadable records are ignored.
-pub(crate) fn apply(book: &mut Book, key: Option<&[u8]>, value: Option<&[u8]>) {
+pub(crate) fn apply(book: &mut StoredStatuses, key: Option<&[u8]>, value: Option<&[u8]>) {
     let key = key.and_then(|key| std::str::from_utf8(key).ok());
     let Some(part) = key.and_then(Work::of_status_key) else { return };
     match value.map(stored) {
@@ -89,7 +89,7 @@ fn stored(value: &[u8]) -> Option<StoredStatus> {
 
 /// Returns the stored statuses of a connector's tasks, by task ID.
 pub(crate) fn of_connector<'a>(
-    book: &'a Book,
+    book: &'a StoredStatuses,
     name: &str,
 ) -> impl Iterator<Item = (u32, &'a StoredStatus)> {
     let (first, last) = (Work::Task(name.to_owned(), 0), Work::Task(name.to_owned(), u32::MAX));
@@ -103,7 +103,7 @@ pub(crate) fn of_connector<'a>(
 mod tests {
     use super::*;
 
-    const SPEAKER: Speaker<'_> = Speaker { worker_id: "w:1", generation: 7 };
+    const SPEAKER: StatusAuthor<'_> = StatusAuthor { worker_id: "w:1", generation: 7 };
 
     fn task(name: &str, id: u32) -> Work {
         Work::Task(name.to_owned(), id)
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn replay_restores_all_statuses() {
-        let mut book = Book::new();
+        let mut book = StoredStatuses::new();
         let mut status = Status::unassigned();
         status.enter(State::Paused, None, "");
         let mut say = |record: OutgoingRecord| {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{ConnectorError, ErrorKind, Keeps, Routing, Writers};
+use highwater_connector::{ConnectorError, ErrorKind, Retention, Routing, Writers};
 use highwater_kafka::{Admin, ErrorCode, KafkaError, NewTopic};
 
 use super::clients::log_error;
@@ -39,7 +39,7 @@ pub(crate) async fn ensure_connector(
         ensure_trail(admin, trail, pipeline).await?;
     }
     if let Some(schema) = pipeline.topics.schema.as_deref() {
-        ensure_beside(admin, schema, Keeps::Newest, Some(&pipeline.name)).await?;
+        ensure_beside(admin, schema, Retention::Newest, Some(&pipeline.name)).await?;
     }
     for side in &pipeline.topics.side {
         let owner = (side.writers == Writers::Connector).then_some(&*pipeline.name);
@@ -53,12 +53,12 @@ pub(crate) async fn ensure_connector(
 async fn ensure_beside(
     admin: &Admin,
     name: &str,
-    keeps: Keeps,
+    keeps: Retention,
     owner: Option<&str>,
 ) -> Result<(), ConnectorError> {
     let retention = match keeps {
-        Keeps::Newest => None,
-        Keeps::For(time) => Some(time.as_millis().to_string()),
+        Retention::Newest => None,
+        Retention::For(time) => Some(time.as_millis().to_string()),
     };
     let policy: &[_] = match &retention {
         None => &STATE,

@@ -9,7 +9,7 @@ use highwater_connector::text::show_row_data;
 use highwater_connector::{ConnectorError, LogRecord, TopicPartition};
 use highwater_kafka::{NewTopic, OutgoingRecord, Writer};
 
-use crate::config::{DEAD_LETTER_REPLICAS, DeadLetterSettings, Sending, Stage};
+use crate::config::{DEAD_LETTER_REPLICAS, DeadLetterSettings, ProducerSettings, Stage};
 use crate::storage::{Cluster, log_error, topics};
 
 /// Bytes that a dead letter's headers may add to its record.
@@ -40,7 +40,7 @@ impl DeadLetters {
     pub(crate) async fn open(
         settings: DeadLetterSettings,
         cluster: &Cluster,
-        mut sending: Sending,
+        mut sending: ProducerSettings,
     ) -> Result<Self, ConnectorError> {
         sending.max_record_bytes = sending.max_record_bytes.saturating_add(LETTER_HEADERS);
         let replication = settings.replication;

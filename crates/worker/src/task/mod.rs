@@ -15,5 +15,5 @@ mod topics;
 
 pub(crate) use fencing::Fences;
 pub(crate) use retention_probe::RetentionProbe;
-pub(crate) use runner::{Line, TaskWish, failed};
+pub(crate) use runner::{TaskCommand, TaskHandle, failed};
 pub(crate) use shared::Shared;

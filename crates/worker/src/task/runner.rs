@@ -27,7 +27,7 @@ use crate::telemetry::{TaskMetrics, counters};
 
 /// The desired state of a task. Sending the same value again restarts the task.
 #[derive(Clone)]
-pub(crate) enum TaskWish {
+pub(crate) enum TaskCommand {
     /// Run the task.
     Run(TaskPlan),
     /// Stop reading. A source task is drained and waits, and a sink task stays in its consumer
@@ -49,14 +49,14 @@ const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
 
 /// A handle for controlling a task's runner and reading its status. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Line {
-    wish: watch::Sender<TaskWish>,
+pub(crate) struct TaskHandle {
+    wish: watch::Sender<TaskCommand>,
     status: watch::Receiver<Status>,
 }
 
-impl Line {
+impl TaskHandle {
     /// Sets the task's desired state.
-    pub(crate) fn send(&self, wish: TaskWish) {
+    pub(crate) fn send(&self, wish: TaskCommand) {
         self.wish.send_replace(wish);
     }
 
@@ -75,9 +75,9 @@ impl Line {
 pub(crate) fn spawn(
     name: &str,
     task: u32,
-    wish: TaskWish,
+    wish: TaskCommand,
     shared: &Arc<Shared>,
-) -> (Line, JoinHandle<()>) {
+) -> (TaskHandle, JoinHandle<()>) {
     let (wish, wishes) = watch::channel(wish);
     let (status, seen) = watch::channel(Status::unassigned());
     let runner = Runner {
@@ -96,12 +96,12 @@ pub(crate) fn spawn(
     // Use the error level, so that every log line has the connector's name at any log level.
     let span = tracing::error_span!(parent: None, "connector", connector = name, task);
     let ended = tokio::spawn(runner.run().instrument(span));
-    (Line { wish, status: seen }, ended)
+    (TaskHandle { wish, status: seen }, ended)
 }
 
 /// Keeps a sink's lag known between its runs. Ends with the runner.
 async fn probe_lag(
-    mut wishes: watch::Receiver<TaskWish>,
+    mut wishes: watch::Receiver<TaskCommand>,
     shared: Arc<Shared>,
     meter: Arc<TaskMetrics>,
 ) {
@@ -109,15 +109,15 @@ async fn probe_lag(
     loop {
         let wish = wishes.borrow_and_update().clone();
         let probing = async {
-            let (TaskWish::Run(TaskPlan::Sink(pipeline))
-            | TaskWish::Pause(TaskPlan::Sink(pipeline))) = &wish
+            let (TaskCommand::Run(TaskPlan::Sink(pipeline))
+            | TaskCommand::Pause(TaskPlan::Sink(pipeline))) = &wish
             else {
                 return std::future::pending().await;
             };
             tokio::time::sleep(pause).await;
             let began = Instant::now();
             Box::pin(probe.update(pipeline, &shared, &meter)).await;
-            if matches!(wish, TaskWish::Pause(_)) {
+            if matches!(wish, TaskCommand::Pause(_)) {
                 meter.target_wait.end();
             }
             // A sink with many partitions is probed less often.
@@ -126,7 +126,7 @@ async fn probe_lag(
         tokio::select! {
             () = probing => {}
             changed = wishes.changed() => {
-                if changed.is_err() || matches!(*wishes.borrow(), TaskWish::Leave) {
+                if changed.is_err() || matches!(*wishes.borrow(), TaskCommand::Leave) {
                     return;
                 }
             }
@@ -138,10 +138,10 @@ struct Runner {
     name: String,
     task: u32,
     version: Option<&'static str>,
-    wishes: watch::Receiver<TaskWish>,
+    wishes: watch::Receiver<TaskCommand>,
     status: watch::Sender<Status>,
     shared: Arc<Shared>,
-    trouble: Option<Trouble>,
+    trouble: Option<FailureStreak>,
     overlong: Overlong,
     meter: Arc<TaskMetrics>,
     /// Whether the last desired state was `Pause`.
@@ -149,7 +149,7 @@ struct Runner {
 }
 
 /// Consecutive failures of a task that has not recovered between them.
-struct Trouble {
+struct FailureStreak {
     since: Instant,
     attempts: u32,
     /// The code of the last error.
@@ -160,16 +160,16 @@ impl Runner {
     async fn run(mut self) {
         loop {
             let wish = self.wishes.borrow_and_update().clone();
-            self.paused = matches!(wish, TaskWish::Pause(_));
+            self.paused = matches!(wish, TaskCommand::Pause(_));
             match wish {
-                TaskWish::Run(plan) => self.run_once(&plan).await,
-                TaskWish::Pause(TaskPlan::Source(pipeline)) => {
+                TaskCommand::Run(plan) => self.run_once(&plan).await,
+                TaskCommand::Pause(TaskPlan::Source(pipeline)) => {
                     let activity = "Paused by an operator; the source is not read";
                     self.enter(State::Paused, None, activity).await;
                     self.idle(Some(pipeline)).await;
                 }
-                TaskWish::Pause(plan) => self.run_once(&plan).await,
-                TaskWish::Leave => {
+                TaskCommand::Pause(plan) => self.run_once(&plan).await,
+                TaskCommand::Leave => {
                     self.enter(State::Unassigned, None, "Shut down by its worker").await;
                     counters::gone(&self.name, self.task);
                     self.shared.meters.end(&self.name, self.task, &self.meter);
@@ -182,7 +182,7 @@ impl Runner {
     /// Waits until the desired state changes. A dropped sender counts as `Leave`.
     async fn changed(&mut self) {
         if self.wishes.changed().await.is_err() {
-            let (sender, wishes) = watch::channel(TaskWish::Leave);
+            let (sender, wishes) = watch::channel(TaskCommand::Leave);
             drop(sender);
             self.wishes = wishes;
         }
@@ -300,7 +300,7 @@ impl Runner {
             return Some(true);
         }
         match &*self.wishes.borrow() {
-            TaskWish::Run(wanted) if wanted.is(plan) && self.paused => Some(false),
+            TaskCommand::Run(wanted) if wanted.is(plan) && self.paused => Some(false),
             _ => None,
         }
     }
@@ -308,7 +308,7 @@ impl Runner {
     /// Returns true if the only change is a pause. A repeated pause means a restart.
     fn is_just_paused(&self, plan: &TaskPlan) -> bool {
         let wish = self.wishes.borrow();
-        !self.paused && matches!(&*wish, TaskWish::Pause(wanted) if wanted.is(plan))
+        !self.paused && matches!(&*wish, TaskCommand::Pause(wanted) if wanted.is(plan))
     }
 
     async fn enter_running(&self, opened: Option<Opened>) {
@@ -367,7 +367,8 @@ impl Runner {
 
     fn delay(&mut self, plan: &TaskPlan, error: &ConnectorError) -> Option<Duration> {
         let now = Instant::now();
-        let trouble = self.trouble.get_or_insert(Trouble { since: now, attempts: 0, code: "" });
+        let trouble =
+            self.trouble.get_or_insert(FailureStreak { since: now, attempts: 0, code: "" });
         trouble.code = error.code;
         trouble.attempts = trouble.attempts.saturating_add(1);
         match error.retry {

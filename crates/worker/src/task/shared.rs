@@ -15,7 +15,7 @@ use super::retention_probe::RetentionProbe;
 use crate::config::WorkerConfig;
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{State, Status};
-use crate::storage::{ActiveTopics, Book, Cluster, OffsetTopics, Speaker};
+use crate::storage::{ActiveTopics, Cluster, OffsetTopics, StatusAuthor, StoredStatuses};
 use crate::telemetry::MeterRegistry;
 
 /// Timeout for writing a status. This worker still serves the status if the write fails.
@@ -44,7 +44,7 @@ pub(crate) struct Shared {
     /// This worker's current assignment.
     pub(crate) assignment: watch::Sender<LocalAssignment>,
     /// The statuses of all connectors and tasks, from the status topic.
-    pub(crate) statuses: watch::Sender<Book>,
+    pub(crate) statuses: watch::Sender<StoredStatuses>,
 }
 
 impl Shared {
@@ -83,7 +83,7 @@ impl Shared {
         if status.state == State::Unassigned && is_others {
             return;
         }
-        let speaker = Speaker { worker_id, generation };
+        let speaker = StatusAuthor { worker_id, generation };
         let record = part.status_record(status_topic, status, speaker, version);
         self.write_statuses(vec![record]).await;
     }

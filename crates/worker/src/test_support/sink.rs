@@ -23,7 +23,7 @@ use crate::storage::Cluster;
 use crate::task::sink::startup;
 use crate::telemetry::TaskMetrics;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const TOPIC: &str = "orders";
 /// The record value that the sink reports as bad.
 pub(crate) const BAD: &str = "bad";
@@ -248,7 +248,7 @@ impl Rig {
     }
 
     pub(crate) async fn until(&self, what: &str, mut done: impl AsyncFnMut(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while !done(self).await {
             assert!(Instant::now() < deadline, "{what}: {:?}", self.shelves.shelf().durable);
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -282,13 +282,13 @@ pub(crate) struct Running {
 impl Running {
     pub(crate) async fn stop(self) {
         self.stop.send_replace(Some(tokio::time::Instant::now()));
-        tokio::time::timeout(PATIENCE, self.task).await.unwrap().unwrap().unwrap();
+        tokio::time::timeout(TEST_TIMEOUT, self.task).await.unwrap().unwrap().unwrap();
     }
 
     /// Waits until the status has this activity text.
     pub(crate) async fn until_says(&mut self, activity: &str) {
         let says = |status: &Status| status.activity == activity;
-        let said = tokio::time::timeout(PATIENCE, self.status.wait_for(says)).await.is_ok();
+        let said = tokio::time::timeout(TEST_TIMEOUT, self.status.wait_for(says)).await.is_ok();
         assert!(said, "{activity}: {}", self.status.borrow().activity);
     }
 
@@ -299,6 +299,6 @@ impl Running {
     }
 
     pub(crate) async fn failed(self) -> ConnectorError {
-        tokio::time::timeout(PATIENCE, self.task).await.unwrap().unwrap().unwrap_err()
+        tokio::time::timeout(TEST_TIMEOUT, self.task).await.unwrap().unwrap().unwrap_err()
     }
 }

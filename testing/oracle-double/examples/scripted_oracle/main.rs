@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use highwater_oracle_double::{Double, Listening, Profile};
+use highwater_oracle_double::{Double, ListenerConfig, Profile};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args().nth(1).ok_or("usage: scripted_oracle FOLDER")?;
@@ -22,11 +22,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let start = |listening| Double::start(listening, Arc::new(script::Script::default()));
     let mut doubles = Vec::new();
     for (release, profile) in [(19, Profile::V19), (23, Profile::V23)] {
-        let usual = Listening { profile, ..Listening::default() };
+        let usual = ListenerConfig { profile, ..ListenerConfig::default() };
         let plain = start(usual.clone())?;
-        let secure = start(Listening { tls: Some(Arc::clone(&tls)), ..usual.clone() })?;
+        let secure = start(ListenerConfig { tls: Some(Arc::clone(&tls)), ..usual.clone() })?;
         let redirect = Some((Ipv4Addr::LOCALHOST, plain.port()).into());
-        let sending_on = start(Listening { redirect, ..usual })?;
+        let sending_on = start(ListenerConfig { redirect, ..usual })?;
         writeln!(
             io::stdout(),
             "{release} {} {} {}",

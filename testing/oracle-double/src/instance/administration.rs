@@ -40,7 +40,7 @@ impl InstanceSession {
         })
     }
 
-    /// Applies [`Shape::said`](super::Shape::said), and hides the containers that the user cannot see.
+    /// Applies [`InstanceState::said`](super::InstanceState::said), and hides the containers that the user cannot see.
     pub(super) fn shaped(&self, name: &str, mut view: Relation) -> Relation {
         let shape = self.instance.shape();
         for (place, (column, _)) in view.columns.iter().enumerate() {

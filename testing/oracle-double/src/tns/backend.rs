@@ -8,7 +8,7 @@ use crate::tns::{Column, Value};
 /// A database that the protocol server opens sessions on.
 pub trait Backend: Send + Sync {
     /// Opens a session after the password has been verified. `service` and `user` are spelled as in
-    /// [`Listening`](crate::tns::Listening), regardless of the case that the client used.
+    /// [`ListenerConfig`](crate::tns::ListenerConfig), regardless of the case that the client used.
     fn open(&self, service: &str, user: &str) -> Result<Box<dyn Statements>, Ora>;
 }
 

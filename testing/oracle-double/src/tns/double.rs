@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::tns::conversation::Conversation;
 use crate::tns::fault::Plan;
 use crate::tns::wire::link::Link;
-use crate::tns::{Backend, Fault, Listening};
+use crate::tns::{Backend, Fault, ListenerConfig};
 
 /// Maximum number of connections. Further connections are closed immediately.
 const MOST_CONNECTIONS: usize = 256;
@@ -28,7 +28,7 @@ pub struct Double {
 
 impl Double {
     /// Binds the port and starts the listener thread.
-    pub fn start(listening: Listening, backend: Arc<dyn Backend>) -> io::Result<Self> {
+    pub fn start(listening: ListenerConfig, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, listening.port))?;
         let (address, server) = (socket.local_addr()?, Arc::new(Server::new(listening, backend)));
         let shared = Arc::clone(&server);
@@ -74,7 +74,7 @@ impl Drop for Double {
 
 /// State shared by the threads of a double.
 pub(crate) struct Server {
-    pub(crate) listening: Listening,
+    pub(crate) listening: ListenerConfig,
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) plan: Mutex<Plan>,
     connections: Mutex<HashMap<usize, Connection>>,
@@ -82,7 +82,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(listening: Listening, backend: Arc<dyn Backend>) -> Self {
+    pub(crate) fn new(listening: ListenerConfig, backend: Arc<dyn Backend>) -> Self {
         let (plan, connections, stopping) = Default::default();
         Self { listening, backend, plan, connections, stopping }
     }
@@ -102,7 +102,7 @@ impl Server {
         }
         let (_alive, alive) = mpsc::channel();
         self.connections.lock().insert(number, Connection { socket: socket.try_clone()?, _alive });
-        let seat = Seat { server: Arc::clone(self), number };
+        let seat = ConnectionSlot { server: Arc::clone(self), number };
         thread::Builder::new().spawn(move || seat.serve(socket, alive)).map(drop)
     }
 }
@@ -122,19 +122,19 @@ impl Drop for Connection {
 
 /// A guard for a thread's entry in the connection table. It removes the entry even if the backend
 /// panics.
-struct Seat {
+struct ConnectionSlot {
     server: Arc<Server>,
     number: usize,
 }
 
-impl Seat {
+impl ConnectionSlot {
     fn serve(self, socket: TcpStream, alive: Receiver<()>) -> io::Result<()> {
         let link = Link::new(socket, self.server.listening.tls.clone(), alive)?;
         Conversation::begin(&self.server, link)?.map_or(Ok(()), Conversation::hold)
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.server.connections.lock().remove(&self.number);
     }

@@ -44,7 +44,7 @@ impl Profile {
 
 /// The listener and account settings of a double.
 #[derive(Clone, Debug)]
-pub struct Listening {
+pub struct ListenerConfig {
     /// The release to imitate; 19c by default.
     pub profile: Profile,
     /// The port on 127.0.0.1. The default, 0, picks a free port.
@@ -68,7 +68,7 @@ pub struct Listening {
     pub redirect: Option<SocketAddr>,
 }
 
-impl Default for Listening {
+impl Default for ListenerConfig {
     fn default() -> Self {
         Self {
             profile: Profile::V19,

@@ -19,7 +19,7 @@ use crate::tns::wire::link::Link;
 use crate::tns::wire::packet::{CONNECT, Framing};
 use crate::tns::wire::reader::Reader;
 use crate::tns::wire::writer::Writer;
-use crate::tns::{Backend, Column, ColumnType, Listening, Ora, Reply, Statements, Value};
+use crate::tns::{Backend, Column, ColumnType, ListenerConfig, Ora, Reply, Statements, Value};
 
 /// Pattern for decimal text in the form of a bind value.
 const NUMBER: &str = r"0|-?([1-9][0-9]{0,18}(\.[0-9]{0,18}[1-9])?|0\.0{0,80}[0-9]{0,37}[1-9]|[1-9][0-9]{0,37}0{0,80})";
@@ -76,7 +76,7 @@ fn converse(sent: &[u8]) -> Vec<u8> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     client.write_all(sent).and_then(|()| client.shutdown(Shutdown::Write)).unwrap();
-    let server = Server::new(Listening::default(), Arc::new(OneRow));
+    let server = Server::new(ListenerConfig::default(), Arc::new(OneRow));
     let link = Link::new(listener.accept().unwrap().0, None, mpsc::channel().1).unwrap();
     if let Ok(Some(mut conversation)) = Conversation::begin(&server, link) {
         let version = server.listening.profile.field_version();

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use highwater_oracle_double::{Double, Listening};
+use highwater_oracle_double::{Double, ListenerConfig};
 use highwater_testkit::Certificate;
 use oracledb::ErrorKind;
 use tokio_rustls::rustls::crypto::ring;
@@ -44,7 +44,7 @@ fn clients_connect_by_service_name_or_sid() {
 #[test]
 fn the_backend_may_deny_a_session() {
     for usual in profiles() {
-        let double = start(Listening { services: vec!["CLOSED".to_owned()], ..usual });
+        let double = start(ListenerConfig { services: vec!["CLOSED".to_owned()], ..usual });
         assert_eq!(ora(oracledb::connect(config(&address(&double, "SID=closed")))), 1109);
     }
 }
@@ -54,7 +54,7 @@ fn a_redirect_is_followed() {
     for usual in profiles() {
         let instance = start(usual.clone());
         let redirect = Some((Ipv4Addr::LOCALHOST, instance.port()).into());
-        let listener = start(Listening { redirect, ..usual });
+        let listener = start(ListenerConfig { redirect, ..usual });
         assert_eq!((one(&connect(&listener).unwrap()).unwrap(), listener.messages()), (1, 1));
     }
 }
@@ -66,7 +66,7 @@ fn tls_serves_a_client_that_trusts_it() {
     let certificate = Certificate::self_signed(&["localhost"]);
     std::fs::write(folder.path().join("ewallet.pem"), &certificate.cert).unwrap();
     for usual in profiles() {
-        let double = start(Listening { tls: Some(certificate.server_config()), ..usual });
+        let double = start(ListenerConfig { tls: Some(certificate.server_config()), ..usual });
         let stranger = config(&format!("tcps://localhost:{}/ORCL?retry_delay=0", double.port()));
         let trusting = stranger.clone().set_wallet_location(folder.path().to_str().unwrap());
         let connection = oracledb::connect(trusting).unwrap();
@@ -79,8 +79,8 @@ fn tls_serves_a_client_that_trusts_it() {
 #[test]
 fn driver_panics_on_an_11g_verifier_or_native_encryption() {
     for usual in profiles() {
-        let old = Listening { only_11g_verifier: true, ..usual.clone() };
-        for double in [old, Listening { native_encryption: true, ..usual }].map(start) {
+        let old = ListenerConfig { only_11g_verifier: true, ..usual.clone() };
+        for double in [old, ListenerConfig { native_encryption: true, ..usual }].map(start) {
             assert!(catch_unwind(AssertUnwindSafe(|| connect(&double).is_ok())).is_err());
         }
     }
@@ -88,7 +88,7 @@ fn driver_panics_on_an_11g_verifier_or_native_encryption() {
 
 #[test]
 fn dropping_a_double_closes_its_connections() {
-    let double = start(Listening::default());
+    let double = start(ListenerConfig::default());
     let connection = connect(&double).unwrap();
     drop(double);
     assert!(one(&connection).is_err());
@@ -97,6 +97,6 @@ fn dropping_a_double_closes_its_connections() {
 #[test]
 fn dropping_a_double_stops_its_listener() {
     let backend = Arc::new(Script::default());
-    drop(Double::start(Listening::default(), backend.clone()).unwrap());
+    drop(Double::start(ListenerConfig::default(), backend.clone()).unwrap());
     assert_eq!(Arc::strong_count(&backend), 1);
 }

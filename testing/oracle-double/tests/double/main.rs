@@ -10,14 +10,15 @@ mod script;
 
 use std::sync::Arc;
 
-use highwater_oracle_double::{Double, Listening, Profile};
+use highwater_oracle_double::{Double, ListenerConfig, Profile};
 use oracledb::{Config, Connection, Error, ErrorKind};
 
-fn profiles() -> [Listening; 2] {
-    [Profile::V19, Profile::V23].map(|profile| Listening { profile, ..Listening::default() })
+fn profiles() -> [ListenerConfig; 2] {
+    [Profile::V19, Profile::V23]
+        .map(|profile| ListenerConfig { profile, ..ListenerConfig::default() })
 }
 
-fn start(listening: Listening) -> Double {
+fn start(listening: ListenerConfig) -> Double {
     Double::start(listening, Arc::new(script::Script::default())).unwrap()
 }
 

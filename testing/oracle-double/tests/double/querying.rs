@@ -1,6 +1,6 @@
 //! Tests of successful statements.
 
-use highwater_oracle_double::Listening;
+use highwater_oracle_double::ListenerConfig;
 use oracledb::{OracleIntervalDS, OracleIntervalYM, OracleNumber, OracleTimestamp, Row};
 
 use crate::{connect, connected, profiles, start};
@@ -82,7 +82,7 @@ fn large_results_are_fetched_with_any_packet_size() {
     for (usual, largest_packet) in
         profiles().into_iter().flat_map(|usual| [(usual.clone(), 512), (usual, 8192)])
     {
-        let double = start(Listening { largest_packet, ..usual });
+        let double = start(ListenerConfig { largest_packet, ..usual });
         let rows = all(&connect(&double).unwrap(), "select * from series");
         let rows: Vec<(u32, String)> =
             rows.iter().map(|row| (row.get(0).unwrap(), row.get(1).unwrap())).collect();

@@ -23,7 +23,7 @@ pub(crate) struct Client {
 
 /// A change of an open transaction, with the data needed to roll it back.
 #[derive(Clone, Debug)]
-pub(crate) struct Done {
+pub(crate) struct AppliedChange {
     pub(crate) change: Arc<RowChange>,
     /// The row's slot in its table.
     pub(crate) place: u64,
@@ -50,7 +50,7 @@ pub(crate) struct OpenTransaction {
     pub(crate) pace: Pace,
     /// Number of statements left before the transaction ends.
     pub(crate) left: u64,
-    pub(crate) done: Vec<Done>,
+    pub(crate) done: Vec<AppliedChange>,
     /// The tables that the transaction has changed, even if it rolled the change back. DDL on them
     /// must wait.
     pub(crate) touched: BTreeSet<usize>,

@@ -2,11 +2,11 @@
 
 use highwater_oracle::Scn;
 
-use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::activity::client::{AppliedChange, Client, OpenTransaction};
 use crate::database::Database;
 use crate::logs::record::{Content, Form, Record};
 use crate::quirk::Quirk;
-use crate::truth::Entry;
+use crate::truth::CommitRecord;
 
 impl Database {
     pub(crate) fn commit(&mut self, client: &Client, mut open: OpenTransaction) {
@@ -19,9 +19,10 @@ impl Database {
         let time_us = record.time_us;
         let commit = self.write(client.thread, record);
         self.settle(client, &open, commit.scn);
-        let is_captured =
-            |done: &Done| self.tables.get(done.change.table).is_some_and(|it| it.is_captured);
-        let entry = Entry {
+        let is_captured = |done: &AppliedChange| {
+            self.tables.get(done.change.table).is_some_and(|it| it.is_captured)
+        };
+        let entry = CommitRecord {
             key: open.key(),
             commit,
             start: open.start,

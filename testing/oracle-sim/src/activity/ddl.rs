@@ -13,7 +13,7 @@ use crate::storage::column::{Column, ColumnType};
 use crate::storage::schema;
 use crate::storage::table::{Kind, Layout, Table};
 use crate::storage::value::{Row, Value};
-use crate::truth::{self, Definition};
+use crate::truth::{self, DdlStatement};
 
 /// Maximum number of added columns per table.
 const ADDED_COLUMNS: usize = 3;
@@ -239,7 +239,7 @@ impl Database {
         }
         if is_captured {
             let table = layout.name.clone();
-            self.definitions.push(Definition {
+            self.definitions.push(DdlStatement {
                 at,
                 time_us,
                 table,

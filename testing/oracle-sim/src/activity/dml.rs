@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_oracle::Verb;
 
-use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::activity::client::{AppliedChange, Client, OpenTransaction};
 use crate::database::Database;
 use crate::logs::record::{Content, Form, RowChange};
 use crate::random::Random;
@@ -40,7 +40,7 @@ impl Database {
         self.record(client, open, done, Form::default());
     }
 
-    fn new_row(&mut self, client: &Client, number: usize) -> Option<Done> {
+    fn new_row(&mut self, client: &Client, number: usize) -> Option<AppliedChange> {
         let is_excluded = self.is_excluded(client);
         let key = self.new_key(number)?;
         let table = self.tables.get_mut(number)?;
@@ -63,7 +63,7 @@ impl Database {
             ..RowChange::of(number, table, &row, Verb::Insert)
         };
         table.rows.insert(place, row);
-        Some(Done { change: Arc::new(change), place, before: None })
+        Some(AppliedChange { change: Arc::new(change), place, before: None })
     }
 
     /// Returns an unused key, occasionally that of a deleted row.
@@ -97,7 +97,7 @@ impl Database {
         let change = RowChange { after: Some(Arc::clone(&after)), set, ..change };
         let stored = StoredRow { image: after, locked_by: Some(client.number), ..row.clone() };
         table.rows.insert(place, stored);
-        let done = Done { change: Arc::new(change), place, before: Some(row) };
+        let done = AppliedChange { change: Arc::new(change), place, before: Some(row) };
         self.record(client, open, vec![done], Form::default());
     }
 
@@ -113,13 +113,13 @@ impl Database {
         self.record(client, open, done, Form { shares_ssn: true, ..Form::default() });
     }
 
-    fn delete_row(&mut self, client: &Client, number: usize) -> Option<Done> {
+    fn delete_row(&mut self, client: &Client, number: usize) -> Option<AppliedChange> {
         let (place, row) = self.pick_row(client, number)?;
         let table = self.tables.get_mut(number)?;
         table.rows.remove(&place);
         let before = Some(Arc::clone(&row.image));
         let change = RowChange { before, ..RowChange::of(number, table, &row, Verb::Delete) };
-        Some(Done { change: Arc::new(change), place, before: Some(row) })
+        Some(AppliedChange { change: Arc::new(change), place, before: Some(row) })
     }
 
     /// Picks a row that the client may change, and advances the SCN past the row's last change.
@@ -137,7 +137,7 @@ impl Database {
         &mut self,
         client: &Client,
         open: &mut OpenTransaction,
-        done: Vec<Done>,
+        done: Vec<AppliedChange>,
         form: Form,
     ) {
         if done.is_empty() {
@@ -146,8 +146,9 @@ impl Database {
         let rows = done.iter().map(|done| Content::Row(Arc::clone(&done.change))).collect();
         self.emit(client.thread, open, rows, form);
         open.touched.extend(done.iter().map(|done| done.change.table));
-        let is_captured =
-            |done: &Done| self.tables.get(done.change.table).is_some_and(|it| it.is_captured);
+        let is_captured = |done: &AppliedChange| {
+            self.tables.get(done.change.table).is_some_and(|it| it.is_captured)
+        };
         if done.iter().any(is_captured) {
             open.lob_tail = None;
         }

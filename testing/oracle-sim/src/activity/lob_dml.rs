@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_oracle::{Operation, Verb};
 
-use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::activity::client::{AppliedChange, Client, OpenTransaction};
 use crate::activity::dml::updated;
 use crate::database::Database;
 use crate::logminer::lob::{LobCall, LobRow};
@@ -95,7 +95,7 @@ impl Database {
         &mut self,
         client: &Client,
         open: &mut OpenTransaction,
-        done: Done,
+        done: AppliedChange,
     ) {
         let contents = self.insert_contents(&done.change);
         self.record_lobs(client, open, done, contents);
@@ -107,7 +107,7 @@ impl Database {
         &mut self,
         client: &Client,
         open: &mut OpenTransaction,
-        done: Done,
+        done: AppliedChange,
         mut contents: Vec<Content>,
     ) {
         if self.has(Quirk::StatementEnds) && matches!(contents.last(), Some(Content::Lob(_))) {
@@ -153,7 +153,7 @@ impl Database {
             table.rows.insert(place, stored);
         }
         let is_plain = matches!(contents.as_slice(), [Content::Row(_)]);
-        let done = Done { change: Arc::new(change), place, before: Some(row.clone()) };
+        let done = AppliedChange { change: Arc::new(change), place, before: Some(row.clone()) };
         self.record_lobs(client, open, done, contents);
         if is_plain {
             open.lob_tail = None;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::activity::client::{AppliedChange, Client, OpenTransaction};
 use crate::database::Database;
 use crate::logs::record::{Content, Form, XidForm};
 use crate::quirk::Quirk;
@@ -55,7 +55,7 @@ impl Database {
     }
 
     /// Restores the row to its state before the change.
-    fn restore(&mut self, done: &Done) {
+    fn restore(&mut self, done: &AppliedChange) {
         let Some(table) = self.tables.get_mut(done.change.table) else { return };
         match &done.before {
             Some(row) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_oracle::{RedoThread, SupplementalLogging, TableName, Verb};
 
-use crate::activity::client::{Client, Done, OpenTransaction};
+use crate::activity::client::{AppliedChange, Client, OpenTransaction};
 use crate::activity::pieces::Piece;
 use crate::database::Database;
 use crate::logs::record::{Form, RowChange};
@@ -187,7 +187,7 @@ impl Database {
         number.unwrap_or_else(|| panic!("table {name} does not exist"))
     }
 
-    fn execute(&mut self, client: &Client, statement: &Dml) -> Done {
+    fn execute(&mut self, client: &Client, statement: &Dml) -> AppliedChange {
         let (Dml::Insert { table, .. } | Dml::Update { table, .. } | Dml::Delete { table, .. }) =
             statement;
         let (number, changed) = (self.table_number(table), self.clock.scn());
@@ -221,7 +221,7 @@ impl Database {
             }
         };
         let image = before.as_ref().map(|row| Arc::clone(&row.image));
-        Done { change: Arc::new(RowChange { before: image, ..change }), place, before }
+        AppliedChange { change: Arc::new(RowChange { before: image, ..change }), place, before }
     }
 }
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::database::{self, Database};
 use crate::fault::{Call, Disturbance, Faults, Moment, ora};
-use crate::logminer::query::Wanted;
+use crate::logminer::query::RowFilter;
 use crate::logminer::reader::{AddedLog, Mining, Reader, missing};
 use crate::simulation::Simulation;
 use crate::storage::flashback::{self, PastRow};
@@ -55,7 +55,7 @@ impl SimSession {
                 "LogMiner must be started before a SELECT from V$LOGMNR_CONTENTS",
             ));
         };
-        let mut reader = Reader::new(mining, query.map(Wanted::new));
+        let mut reader = Reader::new(mining, query.map(RowFilter::new));
         let online_logs = self.database.lock().settings.online_logs;
         let mut disturbance = self.faults.lock().disturbance(online_logs);
         let mut given = 0;

@@ -41,12 +41,12 @@ const ORACLE_OWNERS: &[&str] = &[
 
 /// The WHERE clause of a query.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct RowFilter {
     query: RowQuery,
     objects: BTreeSet<ObjectId>,
 }
 
-impl Wanted {
+impl RowFilter {
     pub(crate) fn new(query: &RowQuery) -> Self {
         Self { query: query.clone(), objects: query.objects.iter().copied().collect() }
     }

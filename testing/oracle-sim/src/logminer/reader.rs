@@ -6,9 +6,9 @@ use highwater_oracle::{LogPlace, RedoLog, RedoRow, RedoThread, Scn, SessionError
 
 use crate::database::Database;
 use crate::fault::ora;
-use crate::logminer::query::Wanted;
+use crate::logminer::query::RowFilter;
 use crate::logminer::render;
-use crate::logs::dictionary::Knowledge;
+use crate::logs::dictionary::MiningDictionary;
 use crate::logs::redo::{Log, Written};
 
 /// A log that was added to LogMiner.
@@ -26,7 +26,7 @@ pub(crate) struct Mining {
     pub(crate) logs: Vec<AddedLog>,
     pub(crate) start: Scn,
     pub(crate) end: Scn,
-    pub(crate) knowledge: Knowledge,
+    pub(crate) knowledge: MiningDictionary,
 }
 
 /// A read of `V$LOGMNR_CONTENTS`. The database may advance between two rows.
@@ -42,8 +42,8 @@ pub(crate) struct Reader {
 #[derive(Debug)]
 struct Select {
     /// The row filter. `None` selects all rows.
-    wanted: Option<Wanted>,
-    knowledge: Knowledge,
+    wanted: Option<RowFilter>,
+    knowledge: MiningDictionary,
 }
 
 /// The logs of one thread.
@@ -57,7 +57,7 @@ struct Lane {
 }
 
 impl Reader {
-    pub(crate) fn new(mining: &Mining, wanted: Option<Wanted>) -> Self {
+    pub(crate) fn new(mining: &Mining, wanted: Option<RowFilter>) -> Self {
         let mut logs = mining.logs.clone();
         logs.sort_by_key(|log| (log.thread, log.sequence));
         logs.dedup_by_key(|log| (log.thread, log.sequence));

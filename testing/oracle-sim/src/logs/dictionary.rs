@@ -19,7 +19,7 @@ pub(crate) struct Build {
 
 /// The dictionary with which LogMiner renders rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Knowledge {
+pub(crate) enum MiningDictionary {
     /// The online catalog.
     Online,
     /// A dictionary in the redo, with tracking of later DDL.
@@ -54,9 +54,9 @@ impl Database {
         &self,
         start: &MiningStart,
         added: &[AddedLog],
-    ) -> Result<Knowledge, SessionError> {
+    ) -> Result<MiningDictionary, SessionError> {
         if start.dictionary == Dictionary::Online {
-            return Ok(Knowledge::Online);
+            return Ok(MiningDictionary::Online);
         }
         let is_added = |build: &&Build| {
             (build.first..=build.last).all(|sequence| {
@@ -64,7 +64,7 @@ impl Database {
             })
         };
         let first = self.builds.iter().find(is_added).filter(|_| !self.settings.is_in_pdb);
-        let built = first.map(|build| Knowledge::Built(build.clone()));
+        let built = first.map(|build| MiningDictionary::Built(build.clone()));
         built.ok_or_else(|| ora(1371, "Complete LogMiner dictionary not found"))
     }
 
@@ -74,14 +74,16 @@ impl Database {
         table: usize,
         object: u64,
         version: u64,
-        knowledge: &Knowledge,
+        knowledge: &MiningDictionary,
     ) -> Names {
         match (knowledge, self.tables.get(table)) {
-            (Knowledge::Online, Some(it)) if it.is_dropped || !it.objects.contains(&object) => {
+            (MiningDictionary::Online, Some(it))
+                if it.is_dropped || !it.objects.contains(&object) =>
+            {
                 Names::Lost
             }
-            (Knowledge::Online, Some(it)) if it.layout.version != version => Names::Generic,
-            (Knowledge::Built(build), _)
+            (MiningDictionary::Online, Some(it)) if it.layout.version != version => Names::Generic,
+            (MiningDictionary::Built(build), _)
                 if build.versions.get(table).is_some_and(|built| version < *built) =>
             {
                 Names::Generic

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_oracle::{ObjectId, Operation, Scn, Verb};
 use highwater_oracle_sim::{
-    CommittedChange, CommittedTransaction, Definition, Quirk, Quirks, RowImage, Simulation,
+    CommittedChange, CommittedTransaction, DdlStatement, Quirk, Quirks, RowImage, Simulation,
     SimulationSettings, ThreadHistory,
 };
 
@@ -133,7 +133,7 @@ fn applied(simulation: &Simulation) -> Tables {
 
 enum Event {
     Change(CommittedChange),
-    Definition(Definition),
+    Definition(DdlStatement),
 }
 
 /// Returns the committed changes and DDL statements in SCN order. If two threads change the same

@@ -11,9 +11,9 @@ use highwater_log::{Slice, Visible};
 use highwater_protocol::{ErrorCode, FetchRequest, FetchResponse, FetchableTopicResponse};
 use tokio::time::{Instant, sleep_until};
 
-use super::fetch_partition::{PartitionFetch, Terms};
+use super::fetch_partition::{FetchBudget, PartitionFetch};
 use crate::api::call::{Call, Reply};
-use crate::auth::filter::Refused;
+use crate::auth::filter::DeniedParts;
 use crate::node::Node;
 use crate::wire::answer::Answer;
 use crate::wire::sendfile_writer::SendfileWriter;
@@ -22,7 +22,7 @@ pub(crate) fn begin(
     node: Arc<Node>,
     call: Call,
     request: FetchRequest,
-    refused: Refused<FetchResponse>,
+    refused: DeniedParts<FetchResponse>,
 ) -> Reply {
     Reply::Fetch(Box::new(move |writer| Box::pin(answer(node, call, request, refused, writer))))
 }
@@ -33,7 +33,7 @@ async fn answer(
     node: Arc<Node>,
     call: Call,
     request: FetchRequest,
-    refused: Refused<FetchResponse>,
+    refused: DeniedParts<FetchResponse>,
     writer: Option<SendfileWriter>,
 ) -> io::Result<Answer> {
     // Fetch sessions (KIP-227) are not supported: every response has session id 0, so there is no
@@ -75,7 +75,7 @@ struct Query {
     most: usize,
     topics: Vec<(String, Vec<PartitionFetch>)>,
     /// The request's metadata, and the errors for its unauthorized topics.
-    asked: (Call, Refused<FetchResponse>),
+    asked: (Call, DeniedParts<FetchResponse>),
 }
 
 /// The result of one attempt to complete a Fetch.
@@ -85,7 +85,11 @@ enum Advanced {
 }
 
 impl Query {
-    fn begin(node: &Node, request: &FetchRequest, asked: (Call, Refused<FetchResponse>)) -> Self {
+    fn begin(
+        node: &Node,
+        request: &FetchRequest,
+        asked: (Call, DeniedParts<FetchResponse>),
+    ) -> Self {
         let of_topic = |topic: &highwater_protocol::FetchTopic| {
             let begin = |partition| PartitionFetch::begin(node, &topic.topic, partition);
             (topic.topic.clone(), topic.partitions.iter().map(begin).collect())
@@ -144,7 +148,8 @@ impl Query {
         let mut taken = before;
         let (visible, most) = (self.visible, self.most);
         for fetch in self.topics.iter_mut().flat_map(|(_, fetches)| fetches) {
-            let terms = Terms { visible, room: most.saturating_sub(taken), first: taken == 0 };
+            let terms =
+                FetchBudget { visible, room: most.saturating_sub(taken), first: taken == 0 };
             taken += fetch.advance(terms);
         }
         taken - before

@@ -11,7 +11,7 @@ use crate::node::Node;
 
 /// Request-wide limits that apply to the next read of a partition.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct FetchBudget {
     pub(super) visible: Visible,
     /// Remaining byte budget across all partitions.
     pub(super) room: usize,
@@ -73,7 +73,7 @@ impl PartitionFetch {
 
     /// Looks for more records and returns the number of additional bytes. Blocks on disk I/O if the
     /// fetch [is behind](Self::is_behind).
-    pub(super) fn advance(&mut self, terms: Terms) -> usize {
+    pub(super) fn advance(&mut self, terms: FetchBudget) -> usize {
         let Ok(source) = &mut self.source else { return 0 };
         match source.advance(terms) {
             Ok(bytes) => bytes,
@@ -112,7 +112,7 @@ impl PartitionFetch {
 }
 
 impl Source {
-    fn advance(&mut self, terms: Terms) -> Result<usize, ApiError> {
+    fn advance(&mut self, terms: FetchBudget) -> Result<usize, ApiError> {
         let watermarks = *self.watermarks.borrow_and_update();
         self.check(watermarks)?;
         let room = self.room.min(terms.room);
@@ -127,7 +127,7 @@ impl Source {
         Ok(len)
     }
 
-    fn find(&mut self, room: usize, terms: Terms) -> Result<Option<Slice>, LogError> {
+    fn find(&mut self, room: usize, terms: FetchBudget) -> Result<Option<Slice>, LogError> {
         if terms.visible != Visible::LastStable {
             return self.partition.slice(self.next, room, terms.first, terms.visible);
         }

@@ -19,17 +19,17 @@ const NOT_AVAILABLE_SINCE: i16 = 5;
 
 /// The kind of requester, which determines the visible offsets.
 #[derive(Clone, Copy)]
-enum Asker {
+enum Requester {
     Client(Isolation),
     /// A follower replica, which sees up to the log end offset.
     Follower,
 }
 
 /// State shared by all partitions of a ListOffsets request.
-struct Question<'a> {
+struct OffsetQuery<'a> {
     node: &'a Node,
     version: i16,
-    asker: Asker,
+    asker: Requester,
     /// The number of times the request lists each partition that has no response yet.
     named: HashMap<(&'a str, i32), usize>,
 }
@@ -41,13 +41,13 @@ pub(crate) async fn answer(
 ) -> ListOffsetsResponse {
     let node = Arc::clone(node);
     let topics = blocking(move || {
-        let mut question = Question::new(&node, version, &request);
+        let mut question = OffsetQuery::new(&node, version, &request);
         request.topics.iter().map(|topic| question.of_topic(topic)).collect()
     });
     ListOffsetsResponse { topics: topics.await, ..Default::default() }
 }
 
-impl<'a> Question<'a> {
+impl<'a> OffsetQuery<'a> {
     fn new(node: &'a Node, version: i16, request: &'a ListOffsetsRequest) -> Self {
         let mut named = HashMap::new();
         for topic in &request.topics {
@@ -55,7 +55,7 @@ impl<'a> Question<'a> {
                 *named.entry((topic.name.as_str(), partition.partition_index)).or_insert(0) += 1;
             }
         }
-        Self { node, version, asker: Asker::of(request), named }
+        Self { node, version, asker: Requester::of(request), named }
     }
 
     /// Builds the response for one topic. A duplicated partition gets a single `INVALID_REQUEST`
@@ -86,18 +86,18 @@ impl<'a> Question<'a> {
         let found =
             partition.check_leader_epoch(asked.current_leader_epoch).and_then(|()| {
                 match (self.asker, spec) {
-                    (Asker::Follower, OffsetSpec::Latest) => Ok(Some(log_end(&partition))),
-                    (Asker::Follower, spec) => {
+                    (Requester::Follower, OffsetSpec::Latest) => Ok(Some(log_end(&partition))),
+                    (Requester::Follower, spec) => {
                         partition.list_offset(spec, Isolation::ReadUncommitted)
                     }
-                    (Asker::Client(isolation), spec) => partition.list_offset(spec, isolation),
+                    (Requester::Client(isolation), spec) => partition.list_offset(spec, isolation),
                 }
             });
         found.map_err(|error| refusal(error, self.version))
     }
 }
 
-impl Asker {
+impl Requester {
     fn of(request: &ListOffsetsRequest) -> Self {
         match (request.replica_id, request.isolation_level) {
             (0.., _) => Self::Follower,

@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_protocol::{ErrorCode, Message, ProduceRequest, Reader, RequestHeader};
 
-use crate::api::call::{Call, Refused, Reply};
+use crate::api::call::{Call, Reply, RequestError};
 
 /// The version used to decode these requests. It differs only by a leading transactional id.
 const READ_AS: i16 = 3;
@@ -13,12 +13,12 @@ const NO_TRANSACTION: &[u8] = &[0xff, 0xff];
 
 /// Responds with `UNSUPPORTED_VERSION` for every partition, in the response format of the request's
 /// version.
-pub(crate) fn refuse(call: Call, mut frame: Bytes) -> Result<Reply, Refused> {
+pub(crate) fn refuse(call: Call, mut frame: Bytes) -> Result<Reply, RequestError> {
     RequestHeader::decode(&mut frame)?;
     let body = Bytes::from([NO_TRANSACTION, &frame].concat());
     let request = ProduceRequest::decode(&mut Reader::new(body), READ_AS)?;
     if request.acks == 0 {
-        return Err(Refused::Unanswered);
+        return Err(RequestError::Unanswered);
     }
     Ok(Reply::Ready(enclosed(&refusal(call, &request)).into()))
 }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::produce_checks;
 use super::verification::{self, Claim};
-use crate::api::call::{Call, Refused, Reply};
+use crate::api::call::{Call, Reply, RequestError};
 use crate::api::error_counts::ErrorCounts;
 use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
@@ -51,8 +51,8 @@ pub(crate) async fn begin(
     node: &Arc<Node>,
     call: Call,
     request: ProduceRequest,
-    refused: crate::auth::filter::Refused<ProduceResponse>,
-) -> Result<Reply, Refused> {
+    refused: crate::auth::filter::DeniedParts<ProduceResponse>,
+) -> Result<Reply, RequestError> {
     let acks = acks(request.acks);
     let deadline = Instant::now() + patience(request.timeout_ms);
     let node = Arc::clone(node);
@@ -176,11 +176,11 @@ async fn settle(entries: &mut Entries, deadline: Instant) {
 
 /// Completes an `acks=0` request. No response is sent, so an error is reported by closing the
 /// connection.
-fn unanswered(call: Call, response: &ProduceResponse) -> Result<Reply, Refused> {
+fn unanswered(call: Call, response: &ProduceResponse) -> Result<Reply, RequestError> {
     call.count(response);
     let mut failed = false;
     response.each_error(&mut |error| failed |= !error.is_ok());
-    if failed { Err(Refused::Unanswered) } else { Ok(Reply::Silent) }
+    if failed { Err(RequestError::Unanswered) } else { Ok(Reply::Silent) }
 }
 
 fn response(entries: Entries) -> ProduceResponse {

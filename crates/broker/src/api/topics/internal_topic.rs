@@ -24,7 +24,7 @@ pub(crate) fn check_not_internal(topic: &str) -> Result<(), ApiError> {
 
 /// Settings of the state topics that an operator may change. They affect sizes and timing, but not
 /// which state is retained.
-const CHOSEN: [&str; 8] = [
+const ALTERABLE_SETTINGS: [&str; 8] = [
     "compression.type",
     "delete.retention.ms",
     "max.compaction.lag.ms",
@@ -48,7 +48,7 @@ pub(crate) fn check_settings(
     let current = current.overrides();
     let mut names = current.keys().chain(new.keys());
     let differs = |name: &&String| current.get(*name) != new.get(*name);
-    match names.find(|name| differs(name) && !CHOSEN.contains(&name.as_str())) {
+    match names.find(|name| differs(name) && !ALTERABLE_SETTINGS.contains(&name.as_str())) {
         None => Ok(()),
         Some(name) => {
             let text = format!(

@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use self::apis::{APIS, Api};
-use super::call::{Refused, Reply};
+use super::call::{Reply, RequestError};
 use crate::counters;
 
 /// Returns whether this API and version is answered with an error response.
@@ -20,7 +20,7 @@ pub(super) fn is_answered(key: i16, version: i16) -> bool {
 }
 
 /// Answers a request frame. Returns `None` if its API is offered, or its format is unknown.
-pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, Refused>> {
+pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, RequestError>> {
     let began = Instant::now();
     let [k0, k1, v0, v1, rest @ ..] = frame else { return None };
     let version = i16::from_be_bytes([*v0, *v1]);
@@ -30,7 +30,7 @@ pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, Refused>> {
         counters::failed(api.name, api.error.name);
         Reply::Ready(Bytes::from(response).into())
     });
-    Some(response.ok_or(Refused::NotOffered(api.key)))
+    Some(response.ok_or(RequestError::NotOffered(api.key)))
 }
 
 fn find(key: i16, version: i16) -> Option<&'static Api> {

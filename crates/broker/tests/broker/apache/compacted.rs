@@ -59,7 +59,10 @@ fn offsets(side: &mut Side, topic: &str) -> Vec<i64> {
 
 /// Waits until compaction removes the record at `gone`. Returns the remaining offsets, and the
 /// max-timestamp and latest lookups.
-fn compacted(sent: &[Bytes], gone: i64) -> (Vec<i64>, [crate::apache::list_offsets::Found; 2]) {
+fn compacted(
+    sent: &[Bytes],
+    gone: i64,
+) -> (Vec<i64>, [crate::apache::list_offsets::OffsetResult; 2]) {
     both(|side| {
         let topic = fresh("row");
         side.topic(&topic, &COMPACTED);

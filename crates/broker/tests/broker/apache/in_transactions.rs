@@ -10,7 +10,7 @@ use highwater_protocol::{
 
 use crate::apache::batches::plain;
 use crate::apache::clusters::{Side, both, fresh};
-use crate::apache::list_offsets::{Found, LATEST, Level, MAX_TIMESTAMP, NOTHING, ask_as};
+use crate::apache::list_offsets::{LATEST, Level, MAX_TIMESTAMP, NOTHING, OffsetResult, ask_as};
 use crate::apache::names::now_ms;
 
 use Level::{Committed, Uncommitted};
@@ -95,7 +95,7 @@ impl Open {
         });
     }
 
-    fn ask(&self, side: &mut Side) -> [Found; 4] {
+    fn ask(&self, side: &mut Side) -> [OffsetResult; 4] {
         [
             ask_as(side, &self.topic, MAX_TIMESTAMP, Uncommitted),
             ask_as(side, &self.topic, MAX_TIMESTAMP, Committed),

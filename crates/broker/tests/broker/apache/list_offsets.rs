@@ -14,10 +14,10 @@ pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const MAX_TIMESTAMP: i64 = -3;
 /// A successful response that found no offset.
-pub(crate) const NOTHING: Found = Ok((-1, -1, -1));
+pub(crate) const NOTHING: OffsetResult = Ok((-1, -1, -1));
 
 /// Offset, timestamp and leader epoch, or the error.
-pub(crate) type Found = Result<(i64, i64, i32), ErrorCode>;
+pub(crate) type OffsetResult = Result<(i64, i64, i32), ErrorCode>;
 
 /// The isolation level: up to the high watermark, or up to the last stable offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) enum Level {
 /// Looks up an offset of partition 0 at every version and asserts that the results agree. The
 /// exceptions are versions that do not support the lookup, and versions without a leader epoch in
 /// the response (row 29).
-pub(crate) fn ask_as(side: &mut Side, topic: &str, timestamp: i64, level: Level) -> Found {
+pub(crate) fn ask_as(side: &mut Side, topic: &str, timestamp: i64, level: Level) -> OffsetResult {
     let since = match timestamp {
         -3 => 7,
         -4 => 8,
@@ -51,11 +51,17 @@ pub(crate) fn ask_as(side: &mut Side, topic: &str, timestamp: i64, level: Level)
     newest
 }
 
-pub(crate) fn ask(side: &mut Side, topic: &str, timestamp: i64) -> Found {
+pub(crate) fn ask(side: &mut Side, topic: &str, timestamp: i64) -> OffsetResult {
     ask_as(side, topic, timestamp, Level::Uncommitted)
 }
 
-fn ask_at(side: &mut Side, version: i16, topic: &str, timestamp: i64, level: Level) -> Found {
+fn ask_at(
+    side: &mut Side,
+    version: i16,
+    topic: &str,
+    timestamp: i64,
+    level: Level,
+) -> OffsetResult {
     let asked = ListOffsetsPartition { timestamp, ..Default::default() };
     found(&side.list_as(version, topic, asked, i8::from(level == Level::Committed)))
 }
@@ -71,7 +77,7 @@ fn holding(side: &mut Side, row: &str, settings: &[(&str, &str)], batches: &[Byt
 }
 
 /// Looks up each timestamp in a new topic that contains these batches, on both brokers.
-fn found_in<const N: usize>(batches: &[Bytes], timestamps: [i64; N]) -> [Found; N] {
+fn found_in<const N: usize>(batches: &[Bytes], timestamps: [i64; N]) -> [OffsetResult; N] {
     found_with(&[], batches, timestamps)
 }
 
@@ -79,7 +85,7 @@ fn found_with<const N: usize>(
     settings: &[(&str, &str)],
     batches: &[Bytes],
     timestamps: [i64; N],
-) -> [Found; N] {
+) -> [OffsetResult; N] {
     both(|side| {
         let topic = holding(side, "row", settings, batches);
         timestamps.map(|timestamp| ask(side, &topic, timestamp))
@@ -156,7 +162,7 @@ const STAMPED: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 
 /// Looks up the maximum timestamp in a LogAppendTime topic (rows 10 to 12). Returns the result with
 /// its timestamp zeroed, and whether that timestamp was the append time of a batch in `among`.
-fn stamped(batches: &[Bytes], among: &[usize]) -> (Found, bool) {
+fn stamped(batches: &[Bytes], among: &[usize]) -> (OffsetResult, bool) {
     both(|side| {
         let topic = fresh("row");
         side.topic(&topic, &[STAMPED]);

@@ -14,15 +14,15 @@ use highwater_protocol::{
 use crate::apache::client::Client;
 use crate::apache::clusters::{Clusters, Side};
 use crate::apache::names::Names;
-use crate::apache::normal::Normal;
+use crate::apache::normalize::Normal;
 use crate::apache::transactions::AGAIN;
 
 /// The number of differences after which a run stops.
 const ENOUGH: usize = 12;
 
 pub(crate) struct Pair {
-    theirs: Judged,
-    ours: Judged,
+    theirs: ComparedBroker,
+    ours: ComparedBroker,
     log: Log,
     pub(crate) tally: Tally,
     step: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Pair {
     differences: Vec<String>,
 }
 
-struct Judged {
+struct ComparedBroker {
     side: Side,
     /// A second connection, for a request whose response depends on other requests.
     other: Client,
@@ -43,8 +43,8 @@ struct Judged {
 impl Pair {
     pub(crate) fn new(clusters: &Clusters) -> Self {
         Self {
-            theirs: Judged::new(clusters.apache.side()),
-            ours: Judged::new(clusters.ours.side()),
+            theirs: ComparedBroker::new(clusters.apache.side()),
+            ours: ComparedBroker::new(clusters.ours.side()),
             log: clusters.ours.log().clone(),
             tally: Tally::default(),
             step: 0,
@@ -223,7 +223,7 @@ impl Pair {
 
     /// Waits until a member's heartbeat returns `REBALANCE_IN_PROGRESS` on both brokers.
     pub(crate) fn until_rebalanced(&mut self, request: impl Fn(&Names) -> HeartbeatRequest) {
-        for Judged { side, names, .. } in [&mut self.theirs, &mut self.ours] {
+        for ComparedBroker { side, names, .. } in [&mut self.theirs, &mut self.ours] {
             let request = request(names);
             side.until("a group is rebalanced", |side| {
                 side.client.call(4, &request).error_code == ErrorCode::REBALANCE_IN_PROGRESS
@@ -339,7 +339,7 @@ impl Drop for Pair {
     }
 }
 
-impl Judged {
+impl ComparedBroker {
     fn new(side: Side) -> Self {
         let other = Client::connect(side.client.address);
         Self { side, other, names: Names::default(), is_patient: false }

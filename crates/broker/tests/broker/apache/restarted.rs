@@ -13,7 +13,7 @@ use highwater_protocol::{
 
 use crate::apache::batches::plain;
 use crate::apache::clusters::{Side, clusters_alone, found};
-use crate::apache::list_offsets::{Found, LATEST, MAX_TIMESTAMP, NOTHING, ask};
+use crate::apache::list_offsets::{LATEST, MAX_TIMESTAMP, NOTHING, OffsetResult, ask};
 
 /// A topic that is created before the restart.
 struct Prepared {
@@ -45,10 +45,10 @@ fn prepared() -> Vec<Prepared> {
 /// One broker's responses before and after the restart.
 #[derive(Debug, PartialEq)]
 struct Answers {
-    before: BTreeMap<&'static str, [Found; 2]>,
-    after: BTreeMap<&'static str, [Found; 2]>,
+    before: BTreeMap<&'static str, [OffsetResult; 2]>,
+    after: BTreeMap<&'static str, [OffsetResult; 2]>,
     /// Row 31: the requested epoch relative to the current leader epoch, and the result.
-    fenced: Vec<(i32, Found)>,
+    fenced: Vec<(i32, OffsetResult)>,
     /// Row 28: the OffsetForLeaderEpoch result for epoch 0.
     first_epoch: (i32, i64),
 }
@@ -72,7 +72,7 @@ static ANSWERS: LazyLock<Answers> = LazyLock::new(|| {
     theirs
 });
 
-fn before(side: &mut Side) -> BTreeMap<&'static str, [Found; 2]> {
+fn before(side: &mut Side) -> BTreeMap<&'static str, [OffsetResult; 2]> {
     for topic in prepared() {
         side.topic(topic.name, &[]);
         for batch in &topic.batches {
@@ -82,14 +82,14 @@ fn before(side: &mut Side) -> BTreeMap<&'static str, [Found; 2]> {
     answers(side)
 }
 
-fn answers(side: &mut Side) -> BTreeMap<&'static str, [Found; 2]> {
+fn answers(side: &mut Side) -> BTreeMap<&'static str, [OffsetResult; 2]> {
     let ask = |topic: Prepared| {
         (topic.name, [MAX_TIMESTAMP, LATEST].map(|timestamp| ask(side, topic.name, timestamp)))
     };
     prepared().into_iter().map(ask).collect()
 }
 
-fn after(side: &mut Side, before: BTreeMap<&'static str, [Found; 2]>) -> Answers {
+fn after(side: &mut Side, before: BTreeMap<&'static str, [OffsetResult; 2]>) -> Answers {
     side.until("the partitions are back", |side| {
         prepared().iter().all(|topic| side.list(11, topic.name, LATEST).error_code.is_ok())
     });
@@ -113,7 +113,7 @@ fn after(side: &mut Side, before: BTreeMap<&'static str, [Found; 2]>) -> Answers
 }
 
 /// Replaces the current leader epoch, which differs between the brokers, with the placeholder 100.
-fn from_current(found: Found, current: i32) -> Found {
+fn from_current(found: OffsetResult, current: i32) -> OffsetResult {
     assert!(current > 0, "the restart has begun an epoch");
     found.map(|(offset, time, epoch)| (offset, time, if epoch == current { 100 } else { epoch }))
 }
@@ -158,7 +158,7 @@ fn cut_at(path: &Path, offset: i64) {
     std::fs::OpenOptions::new().write(true).open(path).unwrap().set_len(size as u64).unwrap();
 }
 
-fn greatest(topic: &str) -> Found {
+fn greatest(topic: &str) -> OffsetResult {
     ANSWERS.after[topic][0]
 }
 

@@ -8,7 +8,7 @@ use crate::group::settings::GroupSettings;
 
 /// Maximum time that a new member waits for its first generation, because its client may be gone
 /// (KAFKA-7610).
-const NEW_MEMBER_PATIENCE_MS: i64 = 300_000;
+const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 300_000;
 
 /// A JoinGroup request, with the capabilities of its version.
 #[derive(Debug)]
@@ -143,7 +143,7 @@ impl Group {
         self.pending.remove(&id);
         let mut member = Member::new(id.clone(), join.caller, &join.request);
         member.joining = Some(join.ticket);
-        member.expires_at = Some(step.now.tick_ms + NEW_MEMBER_PATIENCE_MS);
+        member.expires_at = Some(step.now.tick_ms + NEW_MEMBER_JOIN_TIMEOUT_MS);
         if self.members.is_empty() {
             self.protocol_type = Some(join.request.protocol_type);
         }

@@ -2,7 +2,7 @@
 //! random events.
 
 mod chaos;
-mod occasions;
+mod scenarios;
 
 use bytes::Bytes;
 use highwater_protocol::stored::{ConsumerSubscription, GroupMetadataValue};

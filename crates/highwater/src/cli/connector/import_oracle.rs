@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{Fate, Problem};
-use highwater_oracle::translation::{Terms, translate};
+use highwater_connector::{Problem, PropertyOutcome};
+use highwater_oracle::translation::{TranslationOptions, translate};
 use serde_json::{Map, Value};
 
 use super::configs::patched;
@@ -28,20 +28,24 @@ pub(super) fn translated(
     old.extend(patch);
     let old = old.into_iter().filter(|(_, value)| !value.is_null());
     let old: BTreeMap<_, _> = old.map(|(key, value)| (key, output::plain(&value))).collect();
-    let terms =
-        Terms { offsets: (!arguments.no_offset).then(|| offsets.clone()), accepts_forms: false };
+    let terms = TranslationOptions {
+        offsets: (!arguments.no_offset).then(|| offsets.clone()),
+        accepts_forms: false,
+    };
     let new = translate(&old, &terms).map_err(|why| {
         CliError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", why)
             .remedy("run this command again later, or add --no-offset to start with a new snapshot")
     })?;
-    let manual: Vec<_> =
-        new.with(Fate::Manual).map(|it| Problem::new(&it.key, format!("({})", it.note))).collect();
+    let manual: Vec<_> = new
+        .with(PropertyOutcome::Manual)
+        .map(|it| Problem::new(&it.key, format!("({})", it.note)))
+        .collect();
     if !manual.is_empty() {
         return Err(CliError::unchanged(Exit::Usage, "ORACLE_TRANSLATION_INCOMPLETE", listed(&manual))
             .remedy("run this command again with --unset KEY for these keys, and --set KEY=VALUE for their replacements"));
     }
     let repeats = "changes that Debezium delivered after its stored scn are delivered again";
-    let notes = new.with(Fate::Changed).map(|it| format!("{}: {}", it.key, it.note));
+    let notes = new.with(PropertyOutcome::Changed).map(|it| format!("{}: {}", it.key, it.note));
     let notes = notes.chain((!arguments.no_offset).then(|| repeats.to_owned())).collect();
     let mut config: Map<_, _> =
         new.config.into_iter().map(|(key, value)| (key, value.into())).collect();

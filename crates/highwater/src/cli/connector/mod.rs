@@ -165,12 +165,12 @@ async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
 }
 
 /// Maximum wait for the source to report what it retains.
-const HOLD_PATIENCE: Duration = Duration::from_secs(5);
+const HOLD_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns what the source retains for a connector that was just stopped. Returns null for a sink,
 /// or if the source retains nothing or does not report in time.
 pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
-    let until = Instant::now() + HOLD_PATIENCE;
+    let until = Instant::now() + HOLD_REPORT_TIMEOUT;
     loop {
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
         match held(&status) {

@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::output::{self, Report, items, plain};
 
 /// An operator action to send to a connector.
-struct Order<'a> {
+struct ActionRequest<'a> {
     connector: &'a str,
     name: &'static str,
     arguments: Value,
@@ -29,14 +29,14 @@ pub(crate) async fn set_scn(
         "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
         "deliver_again": to.deliver_again, "forget_released": to.forget_released,
     });
-    Order { connector, name: "set-scn", arguments, resume }.give(api, moved).await
+    ActionRequest { connector, name: "set-scn", arguments, resume }.give(api, moved).await
 }
 
 pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CliError> {
     let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
     let arguments =
         json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
-    let order = Order { connector: name, name: "resnapshot", arguments, resume: *resume };
+    let order = ActionRequest { connector: name, name: "resnapshot", arguments, resume: *resume };
     order.give(api, signalled).await
 }
 
@@ -48,12 +48,12 @@ pub(crate) async fn signal(
     predicate: Option<&str>,
 ) -> Result<Report, CliError> {
     let arguments = json!({ "type": kind, "tables": tables, "predicate": predicate });
-    Order { connector, name: "signal", arguments, resume: false }.give(api, signalled).await
+    ActionRequest { connector, name: "signal", arguments, resume: false }.give(api, signalled).await
 }
 
 type Facts = Vec<(&'static str, String)>;
 
-impl Order<'_> {
+impl ActionRequest<'_> {
     async fn give(&self, api: &Api, told: fn(&Value) -> Facts) -> Result<Report, CliError> {
         let Self { connector, name, arguments, resume } = self;
         let path = format!("/connectors/{}", segment(connector));

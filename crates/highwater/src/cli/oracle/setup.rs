@@ -17,7 +17,7 @@ use crate::output::{self, Output};
 use crate::server::report;
 
 /// Timeout of `highwater oracle check`.
-const PATIENCE: Duration = Duration::from_mins(10);
+const CHECK_TIMEOUT: Duration = Duration::from_mins(10);
 
 pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CliError> {
     let script = setup(asked)?.script();
@@ -62,7 +62,7 @@ pub(crate) fn check(output: Output, file: &Path) -> Result<(), CliError> {
 fn findings(settings: &Settings) -> Vec<Finding> {
     let (driver, of) =
         (Driver::default(), |error| Finding::from_error(&ConnectorError::from(error)));
-    let mut findings = match driver.examine(settings, None, PATIENCE) {
+    let mut findings = match driver.examine(settings, None, CHECK_TIMEOUT) {
         Ok(findings) => findings,
         Err(error) => return vec![of(OracleError::from(MiningError::from(error)))],
     };

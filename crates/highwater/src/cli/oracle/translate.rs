@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use highwater_oracle::translation::{Terms, refused, translate};
+use highwater_oracle::translation::{TranslationOptions, refused, translate};
 use serde_json::Value;
 
 use crate::cli::args::oracle::Translate;
@@ -16,10 +16,11 @@ pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CliError> {
     let mut old = declared(file, own_name(file))?;
     old.properties.insert("name".to_owned(), old.name.clone());
     let offsets = asked.offsets.as_deref().map(offsets).transpose()?;
-    let new = translate(&old.properties, &Terms { offsets, accepts_forms: asked.accept_forms })
-        .map_err(|why| {
-            CliError::usage(format!("{} cannot be translated: {why}", file.display()))
-        })?;
+    let new = translate(
+        &old.properties,
+        &TranslationOptions { offsets, accepts_forms: asked.accept_forms },
+    )
+    .map_err(|why| CliError::usage(format!("{} cannot be translated: {why}", file.display())))?;
     translation::print(new.config.get("name").unwrap_or(&old.name), &new)?;
     translation::report(output, &old.properties, &new);
     translation::complete("ORACLE_TRANSLATION_INCOMPLETE", &new, refused(&new))

@@ -26,7 +26,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The state of the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum TargetState {
     Complete,
     /// The target was restored, and the sink has yet to apply records again.
     Behind,
@@ -65,7 +65,7 @@ impl<'a> Copies<'a> {
         [connector, sink]: [&str; 2],
         source: &mut Database,
         offset: Option<u64>,
-    ) -> Result<Verdict, CliError> {
+    ) -> Result<TargetState, CliError> {
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| self.configs[1]["topics"] == *topic));
@@ -81,7 +81,7 @@ impl<'a> Copies<'a> {
                     format!("check the target with highwater connector show {sink}"),
                 ));
             }
-            return Ok(Verdict::Behind);
+            return Ok(TargetState::Behind);
         }
         let mut tables = self.expected(api, [connector, sink], source, &mut target).await?;
         let differing =
@@ -106,7 +106,7 @@ impl<'a> Copies<'a> {
         tables.retain(|it| it.is_written || !is_archive);
         let tables: Vec<_> = tables.into_iter().map(|it| it.table).collect();
         let Some(first) = tables.first() else {
-            return Ok(if is_lost { self.refilled() } else { Verdict::Complete });
+            return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
         };
         let what = match is_lost {
             true => "the target has lost the sink's checkpoint".to_owned(),
@@ -134,9 +134,9 @@ impl<'a> Copies<'a> {
         }
     }
 
-    const fn refilled(&mut self) -> Verdict {
+    const fn refilled(&mut self) -> TargetState {
         self.has_refilled = true;
-        Verdict::Refilling
+        TargetState::Refilling
     }
 
     /// Lists the tables that the connector has described and still selects.

@@ -7,7 +7,7 @@ use axum::http::Method;
 use highwater_verify::{Database, Engine};
 use serde_json::{Value, json};
 
-use super::copies::{Copies, Verdict};
+use super::copies::{Copies, TargetState};
 use super::path;
 use crate::cli::api::{Api, segment};
 use crate::cli::capture::follow::supervise;
@@ -180,10 +180,10 @@ impl<'a> Goal<'a> {
         }
         let offset = number(&offset(api, names[1]).await?["kafka_offset"]);
         let verdict = self.copies.check(api, names, &mut self.source, offset).await?;
-        if verdict == Verdict::Refilling {
+        if verdict == TargetState::Refilling {
             (self.log_end, self.trail_end) = (None, None);
         }
-        Ok(verdict == Verdict::Complete)
+        Ok(verdict == TargetState::Complete)
     }
 
     /// Returns true once the offsets of both connectors have passed their positions.

@@ -269,7 +269,7 @@ async fn offsets(
     spec: OffsetSpec,
 ) -> Result<(), CliError> {
     let partitions = cluster.partitions(topic).await?;
-    let found: Vec<Found> = stream::iter(&partitions)
+    let found: Vec<OffsetLookup> = stream::iter(&partitions)
         .map(async |partition| {
             let found = cluster.reader.list_offset(topic, partition.index, spec).await;
             (partition.index, found)
@@ -285,12 +285,13 @@ async fn offsets(
 }
 
 /// A partition index and the result of its offset lookup.
-type Found = (i32, Result<Option<ListedOffset>, KafkaError>);
+type OffsetLookup = (i32, Result<Option<ListedOffset>, KafkaError>);
 
 /// Returns an error that names the partitions whose lookup failed. The other partitions have
 /// already been printed (KIP-734).
-fn unanswered(found: &[Found]) -> Result<(), CliError> {
-    let failed = |(partition, found): &Found| Some((*partition, found.as_ref().err()?.clone()));
+fn unanswered(found: &[OffsetLookup]) -> Result<(), CliError> {
+    let failed =
+        |(partition, found): &OffsetLookup| Some((*partition, found.as_ref().err()?.clone()));
     let failed: Vec<(i32, KafkaError)> = found.iter().filter_map(failed).collect();
     let Some((_, first)) = failed.first() else { return Ok(()) };
     let partitions: Vec<String> = failed.iter().map(|(index, _)| index.to_string()).collect();
@@ -306,7 +307,7 @@ fn time_of(found: Option<ListedOffset>) -> Option<String> {
     found.map(|found| found.timestamp).filter(|time| *time >= 0).map(time_text)
 }
 
-fn found_json((partition, found): &Found) -> Value {
+fn found_json((partition, found): &OffsetLookup) -> Value {
     let listed = found.as_ref().ok().copied().flatten();
     let mut document = json!({
         "partition": partition,
@@ -320,7 +321,7 @@ fn found_json((partition, found): &Found) -> Value {
     document
 }
 
-fn found_row((partition, found): &Found) -> Option<Vec<String>> {
+fn found_row((partition, found): &OffsetLookup) -> Option<Vec<String>> {
     let found = found.as_ref().ok().copied()?;
     let offset = found.map_or_else(|| "no record".to_owned(), |found| found.offset.to_string());
     Some(vec![partition.to_string(), offset, time_of(found).unwrap_or_else(|| "-".to_owned())])

@@ -15,7 +15,7 @@ use crate::record_text;
 const AT_ONCE: u32 = 1 << 20;
 
 /// The read position in one partition.
-struct Place {
+struct ReadPosition {
     partition: i32,
     next: i64,
 }
@@ -43,7 +43,7 @@ pub(crate) async fn run(
 }
 
 /// Returns the starting offset of each requested partition.
-async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, CliError> {
+async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>, CliError> {
     let partitions = cluster.partitions(&read.topic).await?;
     let mut wanted: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
     if let Some(partition) = read.partition {
@@ -73,7 +73,7 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<Place>, CliEr
                 }
             },
         };
-        places.push(Place { partition, next });
+        places.push(ReadPosition { partition, next });
     }
     Ok(places)
 }
@@ -94,11 +94,11 @@ impl Printer<'_> {
     }
 
     /// Prints a partition's records up to, but not including, offset `end`.
-    async fn print_to(&mut self, place: &mut Place, end: i64) -> Result<(), CliError> {
+    async fn print_to(&mut self, place: &mut ReadPosition, end: i64) -> Result<(), CliError> {
         // If the start offset is past the end, fetch it once so that the broker reports the error.
         let beyond = place.next > end;
         while !self.has_enough() && (place.next < end || beyond) {
-            let Place { partition, next } = *place;
+            let ReadPosition { partition, next } = *place;
             let fetched = self.cluster.reader.fetch(self.topic, partition, next, AT_ONCE).await?;
             if fetched.next_offset <= next {
                 return Ok(());
@@ -123,7 +123,7 @@ impl Printer<'_> {
     }
 
     /// Prints new records as they arrive.
-    async fn follow(mut self, mut places: Vec<Place>) -> Result<(), CliError> {
+    async fn follow(mut self, mut places: Vec<ReadPosition>) -> Result<(), CliError> {
         let mut edges: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(places.len());
         for place in &places {
             let watched = self.cluster.reader.watch(self.topic, place.partition).await;

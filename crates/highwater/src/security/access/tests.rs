@@ -7,7 +7,7 @@ use super::*;
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 9);
 
 async fn admit(http: &HttpAccess, request: &Request<Body>) -> Result<(), Denial> {
-    http.admit(Asking::of(request)).await.map(drop)
+    http.admit(AccessRequest::of(request)).await.map(drop)
 }
 
 struct Bench {
@@ -141,7 +141,7 @@ async fn only_servers_may_forward_requests_for_other_users() {
 async fn certificate_identity_is_passed_to_the_worker() {
     let Bench { http, token, _folder } = bench();
     let caller = async |request: &Request<Body>| {
-        http.admit(Asking::of(request)).await.unwrap().and_then(|it| it.caller)
+        http.admit(AccessRequest::of(request)).await.unwrap().and_then(|it| it.caller)
     };
     let bearer = format!("Bearer {token}");
     let mut certified = request(Method::PUT, "/connectors/c/pause", None);

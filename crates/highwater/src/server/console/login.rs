@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::visit::{self, Visit, text};
 use super::{Console, HOME, render};
 use crate::output::segment;
-use crate::security::{Asking, sessions};
+use crate::security::{AccessRequest, sessions};
 
 pub(super) const PATH: &str = "/console/login";
 
@@ -73,7 +73,7 @@ fn page(status: StatusCode, fields: &Map<String, Value>, error: Option<&str>) ->
 }
 
 pub(super) async fn form(State(console): State<Arc<Console>>, request: Request) -> Response {
-    let asking = Asking::of(&request);
+    let asking = AccessRequest::of(&request);
     let fields = visit::fields(request).await;
     match console.access.who(&asking).await {
         Ok(_) => Redirect::to(destination(&fields)).into_response(),
@@ -83,7 +83,7 @@ pub(super) async fn form(State(console): State<Arc<Console>>, request: Request) 
 
 /// Handles the login form. The listener's origin check keeps other sites from submitting it.
 pub(super) async fn submit(State(console): State<Arc<Console>>, request: Request) -> Response {
-    let (mut asking, cookie) = (Asking::of(&request), Cookie::of(request.headers()));
+    let (mut asking, cookie) = (AccessRequest::of(&request), Cookie::of(request.headers()));
     let fields = visit::fields(request).await;
     let (name, secret) = (text(&fields, "name").trim(), text(&fields, "password"));
     let credentials = match name {

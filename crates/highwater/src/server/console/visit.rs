@@ -7,12 +7,12 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use highwater_access::{Pass, Principal};
+use highwater_access::{Principal, Session};
 use serde_json::{Map, Value, json};
 use tower_service::Service as _;
 
 use super::{Console, login, render};
-use crate::security::Asking;
+use crate::security::AccessRequest;
 
 const FORM_EXPIRED: &str = "CONSOLE_FORM_EXPIRED";
 
@@ -37,7 +37,7 @@ impl IntoResponse for Failure {
 /// An authenticated request. The form of a POST has passed the CSRF check.
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
-    pub(super) pass: Pass,
+    pub(super) pass: Session,
     pub(super) cookie: login::Cookie,
     /// The parameters in the path.
     params: Map<String, Value>,
@@ -67,7 +67,7 @@ impl FromRequest<Arc<Console>> for Visit {
     type Rejection = Response;
 
     async fn from_request(request: Request, console: &Arc<Console>) -> Result<Self, Response> {
-        let (asking, cookie) = (Asking::of(&request), login::Cookie::of(request.headers()));
+        let (asking, cookie) = (AccessRequest::of(&request), login::Cookie::of(request.headers()));
         let (mut head, body) = request.into_parts();
         let is_safe = head.method.is_safe();
         let url = head.uri.path_and_query().filter(|_| is_safe).map(ToString::to_string);

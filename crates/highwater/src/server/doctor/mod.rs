@@ -25,7 +25,7 @@ pub(crate) struct Doctor {
     /// Lock that serializes runs, because each run syncs files and logs in to the sources.
     pub(crate) one: Mutex<()>,
     pub(crate) http: OpenHttpSecurity,
-    pub(crate) log: Checked,
+    pub(crate) log: CheckedLog,
     pub(crate) worker: Worker,
     pub(crate) streams: Streams,
     /// Flags and addresses of the listeners.
@@ -33,7 +33,7 @@ pub(crate) struct Doctor {
 }
 
 /// The log that the doctor checks.
-pub(crate) enum Checked {
+pub(crate) enum CheckedLog {
     /// The embedded log.
     Embedded { log: Log, data_dir: PathBuf, guard: OpenKafkaSecurity, quota: DiskQuota },
     /// An external Kafka cluster.
@@ -52,19 +52,19 @@ impl Doctor {
         if flag == "--http-listen" {
             return self.http.is_whole();
         }
-        let Checked::Embedded { guard, .. } = &self.log else { return false };
+        let CheckedLog::Embedded { guard, .. } = &self.log else { return false };
         flag == "--kafka-listen" && guard.is_whole()
     }
 
     async fn findings(&self) -> Vec<Finding> {
         let _one = self.one.lock().await;
         let mut findings = match &self.log {
-            Checked::Embedded { log, data_dir, guard, quota } => {
+            CheckedLog::Embedded { log, data_dir, guard, quota } => {
                 let mut findings = of_log(log, data_dir, *quota).await;
                 findings.extend(guard.findings());
                 findings
             }
-            Checked::Cluster(bootstrap) => match external_kafka::examine(bootstrap).await {
+            CheckedLog::Cluster(bootstrap) => match external_kafka::examine(bootstrap).await {
                 Some(finding) => vec![finding],
                 None => self.worker.examine_cluster().await,
             },
@@ -77,7 +77,7 @@ impl Doctor {
         findings.extend(self.streams.examine().await);
         // The server creates its data folder for its owner only, so a local server exposes no secret.
         let is_local = self.listeners.iter().all(|(_, address)| address.ip().is_loopback());
-        if is_local && matches!(self.log, Checked::Embedded { .. }) {
+        if is_local && matches!(self.log, CheckedLog::Embedded { .. }) {
             findings.retain(|finding| finding.code != "CONNECTOR_SECRET_LITERAL");
         }
         findings

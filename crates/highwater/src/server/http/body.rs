@@ -19,30 +19,30 @@ const FREE: usize = 16 << 10;
 /// Memory budget for all larger bodies together, in bytes.
 const MEMORY: usize = 32 << 20;
 /// Timeout for receiving a complete body.
-const PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory budget that the bodies of all connections share.
 #[derive(Clone)]
-pub(crate) struct Bodies(Arc<Semaphore>);
+pub(crate) struct BodyBudget(Arc<Semaphore>);
 
 /// A buffered body, which holds its share of the memory budget until dropped.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
     pub(crate) share: Option<OwnedSemaphorePermit>,
 }
 
-impl Bodies {
+impl BodyBudget {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(MEMORY / FREE)))
     }
 
     /// Reads the complete body, within the size, memory and time limits.
-    pub(crate) async fn gather(&self, body: Body) -> Result<Gathered, Refusal> {
-        timeout(PATIENCE, self.read(body)).await.map_err(|_| Refusal::BodySlow)?
+    pub(crate) async fn gather(&self, body: Body) -> Result<BufferedBody, Refusal> {
+        timeout(BODY_TIMEOUT, self.read(body)).await.map_err(|_| Refusal::BodySlow)?
     }
 
-    async fn read(&self, body: Body) -> Result<Gathered, Refusal> {
+    async fn read(&self, body: Body) -> Result<BufferedBody, Refusal> {
         let mut chunks = body.into_data_stream();
         let mut bytes = Vec::new();
         let mut share = None;
@@ -54,7 +54,7 @@ impl Bodies {
             self.cover(&mut share, bytes.len() + chunk.len())?;
             bytes.extend_from_slice(&chunk);
         }
-        Ok(Gathered { bytes: bytes.into(), share })
+        Ok(BufferedBody { bytes: bytes.into(), share })
     }
 
     fn cover(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Refusal> {
@@ -78,20 +78,20 @@ impl Bodies {
 mod tests {
     use super::*;
 
-    async fn gather(bodies: &Bodies, size: usize) -> Result<Gathered, Refusal> {
+    async fn gather(bodies: &BodyBudget, size: usize) -> Result<BufferedBody, Refusal> {
         bodies.gather(Body::from(vec![b'x'; size])).await
     }
 
     #[tokio::test]
     async fn body_size_is_limited() {
-        let bodies = Bodies::new();
+        let bodies = BodyBudget::new();
         assert_eq!(gather(&bodies, LARGEST).await.unwrap().bytes.len(), LARGEST);
         assert_eq!(gather(&bodies, LARGEST + 1).await.unwrap_err(), Refusal::BodyTooLarge);
     }
 
     #[tokio::test]
     async fn total_body_memory_is_limited_and_small_bodies_are_exempt() {
-        let bodies = Bodies::new();
+        let bodies = BodyBudget::new();
         let mut held = Vec::new();
         while let Ok(body) = gather(&bodies, LARGEST).await {
             held.push(body);

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use highwater_access::{Operation, Pass, Resource};
+use highwater_access::{Operation, Resource, Session};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,7 +29,7 @@ struct TicketRequest {
 /// Answers `POST /highwater/v1/ticket`.
 pub(super) async fn issue_ticket(
     State(tickets): State<Arc<Tickets>>,
-    Extension(pass): Extension<Pass>,
+    Extension(pass): Extension<Session>,
     body: Bytes,
 ) -> Response {
     let request = serde_json::from_slice::<TicketRequest>(&body).ok();

@@ -26,9 +26,9 @@ use super::stall::{Release, StallGuard};
 
 /// Timeout for receiving a request head, counted from the end of the previous response. A new
 /// connection gets the same time again for its first byte.
-const HEAD_PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a response write that makes no progress because the peer is not reading.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of the request line and headers together, in bytes. The longest `pos` of a stream
 /// is half of this.
 const LARGEST_HEAD: usize = 32 << 10;
@@ -99,7 +99,7 @@ async fn serve_connection(
         let mut first = [0];
         let has_spoken = tokio::select! {
             biased;
-            came = tokio::time::timeout(HEAD_PATIENCE, stream.peek(&mut first)) => came.is_ok(),
+            came = tokio::time::timeout(REQUEST_HEAD_TIMEOUT, stream.peek(&mut first)) => came.is_ok(),
             () = stopped(&mut stop) => false,
         };
         // Buffers are most of a connection's memory, so allocate them only after the first byte
@@ -122,7 +122,7 @@ async fn answer(
     stopping: watch::Receiver<bool>,
 ) {
     let release = Release::default();
-    let stream = StallGuard::new(stream, ANSWER_PATIENCE, release.clone());
+    let stream = StallGuard::new(stream, WRITE_STALL_TIMEOUT, release.clone());
     let Some(tls) = tls else {
         return speak(stream, (peer, None), router, slot, release, stopping).await;
     };
@@ -144,7 +144,7 @@ async fn secured(
     stream: StallGuard,
     tls: &ServerTls,
 ) -> Option<(impl AsyncRead + AsyncWrite + Unpin + Send + use<>, Option<Certificate>)> {
-    let secured = tokio::time::timeout(HEAD_PATIENCE, tls.acceptor().accept(stream)).await;
+    let secured = tokio::time::timeout(REQUEST_HEAD_TIMEOUT, tls.acceptor().accept(stream)).await;
     let stream = secured.ok()?.ok()?;
     let chain = stream.get_ref().1.peer_certificates();
     let certificate = chain.and_then(|chain| Certificate::read(chain.first()?));
@@ -183,7 +183,7 @@ async fn speak(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_PATIENCE)
+        .header_read_timeout(REQUEST_HEAD_TIMEOUT)
         .max_header_size(LARGEST_HEAD)
         .max_buf_size(LARGEST_HEAD)
         .serve_connection(io, service)

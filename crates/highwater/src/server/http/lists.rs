@@ -2,7 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use highwater_access::Pass;
+use highwater_access::Session;
 
 use crate::security::Listing;
 
@@ -10,7 +10,7 @@ use crate::security::Listing;
 pub(super) async fn filter_response(
     response: Response,
     listing: &Listing,
-    pass: &Pass,
+    pass: &Session,
 ) -> Response {
     if response.status().is_client_error() || listing.is_open_to(pass) {
         return response;

@@ -35,8 +35,8 @@ use crate::error::http_error;
 use crate::output;
 use crate::security::origin_check::{self, Allowed};
 use crate::security::sessions::Sessions;
-use crate::security::{Asking, HttpAccess, Refusal};
-use body::{Bodies, Gathered};
+use crate::security::{AccessRequest, HttpAccess, Refusal};
+use body::{BodyBudget, BufferedBody};
 use browsers::BrowserParameters;
 
 /// The gate in front of the components' routes. While the server starts, it rejects requests and
@@ -130,7 +130,7 @@ pub(crate) fn router(
     let guard = Guard {
         allowed,
         access: Arc::clone(&access),
-        bodies: Bodies::new(),
+        bodies: BodyBudget::new(),
         logged: Mutex::default(),
     };
     let guard = middleware::from_fn_with_state(Arc::new(guard), guarded);
@@ -162,7 +162,7 @@ async fn live() -> impl IntoResponse {
 struct Guard {
     allowed: Allowed,
     access: Arc<HttpAccess>,
-    bodies: Bodies,
+    bodies: BodyBudget,
     /// The time at which each code was last logged.
     logged: Mutex<HashMap<&'static str, Instant>>,
 }
@@ -176,7 +176,7 @@ async fn guarded(State(guard): State<Arc<Guard>>, request: Request<Body>, next: 
 
 impl Guard {
     async fn answer(&self, mut request: Request<Body>, next: Next) -> Response {
-        let mut asking = Asking::of(&request);
+        let mut asking = AccessRequest::of(&request);
         let opens_stream = asking.stream().is_some();
         if let Err(refusal) = origin_check::check(&request, opens_stream, &self.allowed) {
             self.log_refusal(refusal, &request);
@@ -208,7 +208,7 @@ impl Guard {
 
     async fn admit(
         &self,
-        asking: Asking,
+        asking: AccessRequest,
         request: Request<Body>,
         next: Next,
     ) -> Result<Response, Response> {
@@ -219,8 +219,9 @@ impl Guard {
             admitted.caller.and_then(|caller| head.extensions.insert(caller));
         }
         // Hold the body's share of the memory budget until the response is ready.
-        let Gathered { bytes, share: _share } = self.bodies.gather(body).await.map_err(refused)?;
-        let pass = head.extensions.get::<highwater_access::Pass>().cloned();
+        let BufferedBody { bytes, share: _share } =
+            self.bodies.gather(body).await.map_err(refused)?;
+        let pass = head.extensions.get::<highwater_access::Session>().cloned();
         let listing = crate::security::Listing::of(&head.method, head.uri.path());
         let mut response = next.run(Request::from_parts(head, bytes.into())).await;
         if let Some((listing, pass)) = listing.zip(pass.as_ref()) {

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use highwater_access::Pass;
+use highwater_access::Session;
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
 use serde_json::Value;
@@ -37,7 +37,7 @@ fn filter(document: &mut Value, is_shown: bool) {
 }
 
 /// Filters a JSON response for the user of `pass`. Other responses pass unchanged.
-pub(crate) async fn filter_response(response: Response, pass: Option<&Pass>) -> Response {
+pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);
     let is_json = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
     if !is_json || response.extensions().get::<Verbatim>().is_some() {

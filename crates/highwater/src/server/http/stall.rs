@@ -101,14 +101,14 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(100);
+    const STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
     /// Returns a guarded stream and its peer, which never reads.
     async fn connected(release: Release) -> (StallGuard, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        (StallGuard::new(stream, PATIENCE, release), peer)
+        (StallGuard::new(stream, STALL_TIMEOUT, release), peer)
     }
 
     #[tokio::test]
@@ -124,6 +124,9 @@ mod tests {
         release.now();
         let (mut guarded, _peer) = connected(release).await;
         let bytes = vec![0; 64 << 20];
-        assert!(timeout(4 * PATIENCE, guarded.write_all(&bytes)).await.is_err(), "it is waiting");
+        assert!(
+            timeout(4 * STALL_TIMEOUT, guarded.write_all(&bytes)).await.is_err(),
+            "it is waiting"
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! The state of the whole server and of one connector, for `highwater status` and the console.
 //! Uses `full_log`.
 
+mod assessment;
 mod history;
 mod log_status;
-mod verdict;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use highwater_access::{Operation, Pass, Resource};
+use highwater_access::{Operation, Resource, Session};
 use highwater_kafka::Bootstrap;
 use highwater_log::Log;
 use highwater_streams::Streams;
@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::error::http_error;
+use assessment::{ConnectorAssessment, State as Health};
 use history::{History, Sample};
 use log_status::LogStatus;
-use verdict::{State as Health, Verdict};
 
 /// The parts of the server that the overview reports on.
 struct Overview {
@@ -63,7 +63,7 @@ async fn keep_sampling(overview: Weak<Overview>) {
 
 async fn server(
     State(overview): State<Arc<Overview>>,
-    Extension(pass): Extension<Pass>,
+    Extension(pass): Extension<Session>,
 ) -> Json<Value> {
     let log = overview.log.json().await;
     report(&overview, log, &pass)
@@ -72,13 +72,13 @@ async fn server(
 /// Omits the log, which needs a grant on the cluster.
 async fn granted(
     State(overview): State<Arc<Overview>>,
-    Extension(pass): Extension<Pass>,
+    Extension(pass): Extension<Session>,
 ) -> Json<Value> {
     report(&overview, Value::Null, &pass)
 }
 
 /// Reports the connectors and streams that the user may describe.
-fn report(overview: &Overview, log: Value, pass: &Pass) -> Json<Value> {
+fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
     let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
     let now = Timestamp::now();
     let mut summaries = overview.worker.summaries();
@@ -122,7 +122,7 @@ pub(super) fn connector_not_found(name: &str) -> Response {
 }
 
 fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
-    Sample { at, records: connector.records, lag_seconds: verdict::lag_seconds(connector, at) }
+    Sample { at, records: connector.records, lag_seconds: assessment::lag_seconds(connector, at) }
 }
 
 impl Overview {
@@ -134,8 +134,8 @@ impl Overview {
         for connector in connectors {
             let mut history = previous.remove(&connector.name).unwrap_or_else(|| History::new(now));
             let sample = sample_of(&connector, now);
-            let Verdict { state, sentence, error, .. } =
-                verdict::decide(&connector, history.trend(&sample), now);
+            let ConnectorAssessment { state, sentence, error, .. } =
+                assessment::decide(&connector, history.trend(&sample), now);
             let state = if state.is_well() { json!("running") } else { json!(state) };
             let (at, code) = (format!("{now:.0}"), &error["code"]);
             history.note(json!({ "at": at, "state": state, "code": code, "sentence": sentence }));
@@ -148,7 +148,7 @@ impl Overview {
     fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> (Health, Value) {
         let sample = sample_of(connector, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
-        let verdict = verdict::decide(connector, trend.unwrap_or_default(), now);
+        let verdict = assessment::decide(connector, trend.unwrap_or_default(), now);
         let own = &connector.status["connector"];
         // The numbers of a source that cannot be reached are from before the error.
         let is_retrying = verdict.state == Health::Waiting && verdict.error.is_object();
@@ -157,8 +157,8 @@ impl Overview {
         // A task that is not reading reports stale facts, whereas the source's retention is still
         // measured.
         let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
-        let behind = verdict::facts(connector, "behind_bytes").next().filter(|_| is_reading);
-        let warnings = verdict::facts(connector, "warnings").flat_map(str::lines);
+        let behind = assessment::facts(connector, "behind_bytes").next().filter(|_| is_reading);
+        let warnings = assessment::facts(connector, "warnings").flat_map(str::lines);
         let entry = json!({
             "name": connector.name,
             "type": connector.status["type"],

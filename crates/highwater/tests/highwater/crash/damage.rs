@@ -4,15 +4,15 @@
 use std::fs;
 use std::path::Path;
 
+use crate::crash::checker::{Ending, judge};
 use crate::crash::indexes;
-use crate::crash::judge::{Ending, judge};
 use crate::crash::ledger::{Ledger, Outcome, Record, Sent};
-use crate::crash::topics::{AGED, COPIES, PLAIN, Place};
+use crate::crash::topics::{AGED, COPIES, PLAIN, PartitionId};
 
 /// An offset beyond every record.
 const FAR: i64 = 1 << 40;
 
-const PLACE: Place = (PLAIN.name, 0);
+const PLACE: PartitionId = (PLAIN.name, 0);
 
 type Damage = fn(&Ledger, &mut Ending);
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::crash::topics::Place;
+use crate::crash::topics::PartitionId;
 
 pub type Shared = Arc<Mutex<Ledger>>;
 
@@ -31,7 +31,7 @@ pub enum Outcome {
 
 #[derive(Clone, Debug)]
 pub struct Sent {
-    pub place: Place,
+    pub place: PartitionId,
     pub record: Record,
     /// The record's offset, once acknowledged.
     pub offset: Option<i64>,
@@ -56,16 +56,16 @@ pub type Records = BTreeMap<i64, Record>;
 pub struct Ledger {
     /// Every record that any client had acknowledged or read. The record at an offset must never
     /// change.
-    pub known: BTreeMap<Place, Records>,
+    pub known: BTreeMap<PartitionId, Records>,
     /// The offsets acknowledged to idempotent producers.
-    pub acknowledged: Vec<(Place, i64)>,
+    pub acknowledged: Vec<(PartitionId, i64)>,
     pub transactions: BTreeMap<Name, Transaction>,
     /// The offsets that the live readers received.
-    pub seen: BTreeMap<View, BTreeMap<Place, BTreeSet<i64>>>,
+    pub seen: BTreeMap<View, BTreeMap<PartitionId, BTreeSet<i64>>>,
     /// The offset up to which `DeleteRecords` succeeded.
-    pub deleted: BTreeMap<Place, i64>,
+    pub deleted: BTreeMap<PartitionId, i64>,
     /// The consumer group's acknowledged offset commits.
-    pub group: BTreeMap<Place, i64>,
+    pub group: BTreeMap<PartitionId, i64>,
     /// Fatal client errors, as the clients reported them.
     pub failures: Vec<String>,
     /// Violations of the guarantees.
@@ -78,7 +78,7 @@ impl Ledger {
     }
 
     /// Notes the record at an offset. A different earlier record at that offset is a violation.
-    fn know(&mut self, place: Place, offset: i64, record: &Record) {
+    fn know(&mut self, place: PartitionId, offset: i64, record: &Record) {
         let known = self.known.entry(place).or_default();
         let before = known.entry(offset).or_insert_with(|| record.clone());
         if before != record {
@@ -87,7 +87,7 @@ impl Ledger {
         }
     }
 
-    pub fn acknowledge(&mut self, place: Place, offset: i64, record: &Record) {
+    pub fn acknowledge(&mut self, place: PartitionId, offset: i64, record: &Record) {
         self.know(place, offset, record);
         self.acknowledged.push((place, offset));
     }
@@ -97,7 +97,7 @@ impl Ledger {
     }
 
     /// Adds a record to a transaction, and returns its index in the transaction.
-    pub fn send(&mut self, name: Name, place: Place, record: Record) -> usize {
+    pub fn send(&mut self, name: Name, place: PartitionId, record: Record) -> usize {
         let sent = &mut self.transactions.get_mut(&name).unwrap().sent;
         sent.push(Sent { place, record, offset: None });
         sent.len() - 1
@@ -114,12 +114,12 @@ impl Ledger {
         self.transactions.get_mut(&name).unwrap().outcome = outcome;
     }
 
-    pub fn see(&mut self, view: View, place: Place, offset: i64, record: &Record) {
+    pub fn see(&mut self, view: View, place: PartitionId, offset: i64, record: &Record) {
         self.know(place, offset, record);
         self.seen.entry(view).or_default().entry(place).or_default().insert(offset);
     }
 
-    pub fn has_seen(&self, view: View, place: Place, offset: i64) -> bool {
+    pub fn has_seen(&self, view: View, place: PartitionId, offset: i64) -> bool {
         let places = self.seen.get(&view);
         places.and_then(|places| places.get(&place)).is_some_and(|seen| seen.contains(&offset))
     }

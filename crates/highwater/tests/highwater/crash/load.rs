@@ -10,10 +10,10 @@ use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProd
 use rdkafka::{ClientConfig, ClientContext, Message as _};
 
 use crate::crash::ledger::{Name, Record, Shared};
-use crate::crash::topics::Place;
+use crate::crash::topics::PartitionId;
 
 /// Timeout for any operation, generous enough for a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of distinct record keys.
 pub const KEYS: u64 = 30;
@@ -45,7 +45,7 @@ pub fn client_config(kafka: &str) -> ClientConfig {
 
 /// The delivery context of a record: sent outside a transaction, or within one.
 pub enum Tag {
-    Alone { place: Place, record: Record },
+    Alone { place: PartitionId, record: Record },
     In { name: Name, number: usize },
 }
 
@@ -87,7 +87,7 @@ impl Producer {
         Self { inner: config.create_with_context(Watch(Arc::clone(&load.ledger))).unwrap() }
     }
 
-    pub fn send(&self, place: Place, record: &Record, tag: Tag) {
+    pub fn send(&self, place: PartitionId, record: &Record, tag: Tag) {
         let padding = "x".repeat(usize::try_from(record.key * 37 % 300).unwrap());
         let (payload, key) = (format!("{}|{padding}", record.id), record.key.to_string());
         let mut record = BaseRecord::with_opaque_to(place.0, Box::new(tag))
@@ -106,7 +106,7 @@ impl Producer {
     }
 
     pub fn flush(&self) -> bool {
-        self.inner.flush(PATIENCE).is_ok()
+        self.inner.flush(WAIT_TIMEOUT).is_ok()
     }
 
     pub fn waiting(&self) -> i32 {

@@ -8,10 +8,10 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 
 use crate::crash::ledger::View;
-use crate::crash::load::{Load, PATIENCE, client_config};
+use crate::crash::load::{Load, WAIT_TIMEOUT, client_config};
 use crate::crash::numbers::Numbers;
 use crate::crash::reading;
-use crate::crash::topics::{AGED, PLAIN, Place};
+use crate::crash::topics::{AGED, PLAIN, PartitionId};
 
 /// Number of records that each deletion leaves in the aged topic.
 const LEFT: i64 = 200;
@@ -39,10 +39,10 @@ pub fn run(load: &Load) {
 }
 
 /// Returns a group's committed offset from the coordinator, or -1 if there is none.
-pub fn committed(kafka: &str, group: &str, place: Place) -> i64 {
+pub fn committed(kafka: &str, group: &str, place: PartitionId) -> i64 {
     let mut asked = TopicPartitionList::new();
     asked.add_partition(place.0, place.1);
-    let found = consumer(kafka, group).committed_offsets(asked, PATIENCE).unwrap();
+    let found = consumer(kafka, group).committed_offsets(asked, WAIT_TIMEOUT).unwrap();
     match found.elements()[0].offset() {
         Offset::Offset(offset) => offset,
         _ => -1,

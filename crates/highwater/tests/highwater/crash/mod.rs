@@ -5,10 +5,10 @@
 //!
 //! `HW_CASES` is the number of kills, at most 500. `HW_SEED` selects another random sequence.
 
+mod checker;
 mod damage;
 mod idempotent;
 mod indexes;
-mod judge;
 mod ledger;
 mod load;
 mod members;
@@ -20,7 +20,7 @@ mod server;
 mod topics;
 mod transactional;
 
-use judge::Ending;
+use checker::Ending;
 use ledger::{Ledger, Outcome};
 use run::Run;
 use server::End;
@@ -38,7 +38,7 @@ fn crash(end: End, kills: u32) {
         run.in_flight,
         summary(&ledger, &ending)
     );
-    let faults = judge::judge(&ledger, &ending);
+    let faults = checker::judge(&ledger, &ending);
     let some = faults.get(..10).unwrap_or(&faults);
     assert!(faults.is_empty(), "{} faults, among them {some:#?}", faults.len());
     run.check_log();

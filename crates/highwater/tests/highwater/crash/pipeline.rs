@@ -9,9 +9,9 @@ use rdkafka::producer::Producer as _;
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 
 use crate::crash::ledger::{Outcome, Record};
-use crate::crash::load::{Load, PATIENCE, Producer, client_config, parse};
+use crate::crash::load::{Load, Producer, WAIT_TIMEOUT, client_config, parse};
 use crate::crash::topics::{COPIES, SOURCE};
-use crate::crash::transactional::{Verdict, settle};
+use crate::crash::transactional::{OperationResult, settle};
 
 const MOST: usize = 40;
 const MOMENT: Duration = Duration::from_millis(50);
@@ -55,10 +55,15 @@ fn positions(read: &[Read]) -> TopicPartitionList {
 }
 
 /// Copies some records, and commits their consumer offsets in the same transaction.
-fn copy(load: &Load, consumer: &BaseConsumer, producer: &Producer, name: (u64, u64)) -> Verdict {
+fn copy(
+    load: &Load,
+    consumer: &BaseConsumer,
+    producer: &Producer,
+    name: (u64, u64),
+) -> OperationResult {
     let read = gather(consumer);
     if read.is_empty() {
-        return Verdict::Done;
+        return OperationResult::Done;
     }
     producer.begin(load, name);
     for Read { partition, offset, record } in &read {
@@ -69,15 +74,17 @@ fn copy(load: &Load, consumer: &BaseConsumer, producer: &Producer, name: (u64, u
     let positions = positions(&read);
     let sent = settle(load, "positions", || {
         let group = consumer.group_metadata().expect("a member of a group");
-        producer.inner.send_offsets_to_transaction(&positions, &group, PATIENCE)
+        producer.inner.send_offsets_to_transaction(&positions, &group, WAIT_TIMEOUT)
     });
     match sent {
-        Verdict::Done => producer.commit(load, name),
-        Verdict::Abort if producer.abort(load, name) == Verdict::Done => Verdict::Abort,
-        Verdict::Abort => Verdict::Failed,
-        Verdict::Failed => {
+        OperationResult::Done => producer.commit(load, name),
+        OperationResult::Abort if producer.abort(load, name) == OperationResult::Done => {
+            OperationResult::Abort
+        }
+        OperationResult::Abort => OperationResult::Failed,
+        OperationResult::Failed => {
             load.ledger.lock().end(name, Outcome::Aborted);
-            Verdict::Failed
+            OperationResult::Failed
         }
     }
 }
@@ -88,11 +95,11 @@ pub fn run(load: &Load, who: u64) {
     let (mut member, mut producer, mut number) = (consumer(load), instance(), 0);
     while !load.is_stopped() {
         let verdict = copy(load, &member, &producer, (who, number));
-        if verdict == Verdict::Failed {
+        if verdict == OperationResult::Failed {
             drop(producer);
             producer = instance();
         }
-        if verdict != Verdict::Done {
+        if verdict != OperationResult::Done {
             // Uncommitted records must be read again, so start a new consumer at the committed
             // offsets.
             member = consumer(load);

@@ -8,8 +8,8 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 
 use crate::crash::ledger::{Records, View};
-use crate::crash::load::{Load, PATIENCE, client_config, parse};
-use crate::crash::topics::{AGED, Place, TOPICS, Topic};
+use crate::crash::load::{Load, WAIT_TIMEOUT, client_config, parse};
+use crate::crash::topics::{AGED, PartitionId, TOPICS, Topic};
 
 /// A partition's first offset and its end offset (exclusive) at one isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,9 +20,9 @@ pub struct Range {
 
 /// The contents of all topics at one isolation level.
 #[derive(Clone, Default)]
-pub struct Found {
-    pub records: BTreeMap<Place, Records>,
-    pub ranges: BTreeMap<Place, Range>,
+pub struct LogContents {
+    pub records: BTreeMap<PartitionId, Records>,
+    pub ranges: BTreeMap<PartitionId, Range>,
 }
 
 pub fn consumer(kafka: &str, view: View, topic: &Topic, from: Offset) -> BaseConsumer {
@@ -44,12 +44,12 @@ pub fn consumer(kafka: &str, view: View, topic: &Topic, from: Offset) -> BaseCon
     consumer
 }
 
-pub fn ranges(kafka: &str, view: View, topics: &[Topic]) -> BTreeMap<Place, Range> {
+pub fn ranges(kafka: &str, view: View, topics: &[Topic]) -> BTreeMap<PartitionId, Range> {
     let mut found = BTreeMap::new();
     for topic in topics {
         let consumer = consumer(kafka, view, topic, Offset::Beginning);
         for place in topic.places() {
-            let (low, high) = consumer.fetch_watermarks(place.0, place.1, PATIENCE).unwrap();
+            let (low, high) = consumer.fetch_watermarks(place.0, place.1, WAIT_TIMEOUT).unwrap();
             found.insert(place, Range { low, high });
         }
     }
@@ -57,14 +57,14 @@ pub fn ranges(kafka: &str, view: View, topics: &[Topic]) -> BTreeMap<Place, Rang
 }
 
 /// Reads a topic to its end. No producer may be writing.
-pub fn read_topic(kafka: &str, view: View, topic: &Topic) -> BTreeMap<Place, Records> {
+pub fn read_topic(kafka: &str, view: View, topic: &Topic) -> BTreeMap<PartitionId, Records> {
     let reader = consumer(kafka, view, topic, Offset::Beginning);
-    let mut found: BTreeMap<Place, Records> =
+    let mut found: BTreeMap<PartitionId, Records> =
         topic.places().map(|place| (place, Records::new())).collect();
     let (mut ended, since) = (BTreeSet::new(), Instant::now());
     while ended.len() < found.len() {
-        assert!(since.elapsed() < PATIENCE, "{} has no end", topic.name);
-        match reader.poll(PATIENCE) {
+        assert!(since.elapsed() < WAIT_TIMEOUT, "{} has no end", topic.name);
+        match reader.poll(WAIT_TIMEOUT) {
             Some(Ok(message)) => {
                 let place = (topic.name, message.partition());
                 found.get_mut(&place).unwrap().insert(message.offset(), parse(&message));
@@ -76,8 +76,8 @@ pub fn read_topic(kafka: &str, view: View, topic: &Topic) -> BTreeMap<Place, Rec
     found
 }
 
-pub fn read_all(kafka: &str, view: View) -> Found {
-    let mut found = Found { ranges: ranges(kafka, view, &TOPICS), ..Found::default() };
+pub fn read_all(kafka: &str, view: View) -> LogContents {
+    let mut found = LogContents { ranges: ranges(kafka, view, &TOPICS), ..LogContents::default() };
     TOPICS.iter().for_each(|topic| found.records.extend(read_topic(kafka, view, topic)));
     found
 }

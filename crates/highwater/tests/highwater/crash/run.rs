@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::crash::judge::Ending;
+use crate::crash::checker::Ending;
 use crate::crash::ledger::{Ledger, Outcome, Shared, View};
-use crate::crash::load::{Load, PATIENCE};
+use crate::crash::load::{Load, WAIT_TIMEOUT};
 use crate::crash::members;
 use crate::crash::numbers::Numbers;
-use crate::crash::reading::{self, Found};
+use crate::crash::reading::{self, LogContents};
 use crate::crash::server::{End, Home, Server};
 use crate::crash::topics::{PLAIN, SOURCE, TOPICS, Topic, WRITTEN};
 use crate::crash::{idempotent, pipeline, topics, transactional};
@@ -122,7 +122,7 @@ impl Run {
             if left != before {
                 (since, before) = (Instant::now(), left);
             }
-            if since.elapsed() > PATIENCE {
+            if since.elapsed() > WAIT_TIMEOUT {
                 let (faults, log) = (&self.ledger().faults, self.home.log());
                 panic!("waited in vain for {what}, {left} are left, {faults:#?}:\n{log}");
             }
@@ -166,7 +166,7 @@ impl Run {
 
     /// Waits until the live readers reach each partition's last record. The checker later verifies
     /// that they missed none.
-    fn wait_for_readers(&self, view: View, found: &Found) {
+    fn wait_for_readers(&self, view: View, found: &LogContents) {
         self.wait("those that read along", |run| {
             let ledger = run.ledger();
             let lasts =

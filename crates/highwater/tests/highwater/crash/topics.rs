@@ -8,7 +8,7 @@ use crate::crash::load::client_config;
 use crate::crash::numbers::Numbers;
 
 /// Topic and partition.
-pub type Place = (&'static str, i32);
+pub type PartitionId = (&'static str, i32);
 
 pub struct Topic {
     pub name: &'static str,
@@ -58,13 +58,13 @@ const INTERNAL_SETTINGS: [(&str, &str); 3] = [
 ];
 
 impl Topic {
-    pub fn places(&self) -> impl Iterator<Item = Place> + use<> {
+    pub fn places(&self) -> impl Iterator<Item = PartitionId> + use<> {
         let name = self.name;
         (0..self.partitions).map(move |partition| (name, partition))
     }
 }
 
-pub fn any_place(numbers: &mut Numbers, topics: &[Topic]) -> Place {
+pub fn any_place(numbers: &mut Numbers, topics: &[Topic]) -> PartitionId {
     let topic = numbers.pick(topics);
     let partitions = u64::from(topic.partitions.unsigned_abs());
     (topic.name, i32::try_from(numbers.below(partitions)).unwrap())

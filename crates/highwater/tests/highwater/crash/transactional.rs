@@ -6,13 +6,13 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::producer::Producer as _;
 
 use crate::crash::ledger::{Name, Outcome, Record};
-use crate::crash::load::{KEYS, Load, PATIENCE, Producer, Tag};
+use crate::crash::load::{KEYS, Load, Producer, Tag, WAIT_TIMEOUT};
 use crate::crash::numbers::Numbers;
 use crate::crash::topics::{AGED, COMPACTED, PLAIN, WRITTEN, any_place};
 
 /// The result of a transactional operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum OperationResult {
     Done,
     /// The transaction has to be aborted.
     Abort,
@@ -21,23 +21,27 @@ pub enum Verdict {
 }
 
 /// Retries an operation until it has a definite result or the timeout expires.
-pub fn settle(load: &Load, what: &str, mut operation: impl FnMut() -> KafkaResult<()>) -> Verdict {
+pub fn settle(
+    load: &Load,
+    what: &str,
+    mut operation: impl FnMut() -> KafkaResult<()>,
+) -> OperationResult {
     let since = Instant::now();
     loop {
         let error = match operation() {
-            Ok(()) => return Verdict::Done,
+            Ok(()) => return OperationResult::Done,
             Err(KafkaError::Transaction(error))
-                if error.is_retriable() && since.elapsed() < PATIENCE =>
+                if error.is_retriable() && since.elapsed() < WAIT_TIMEOUT =>
             {
                 continue;
             }
             Err(KafkaError::Transaction(error)) if error.txn_requires_abort() => {
-                return Verdict::Abort;
+                return OperationResult::Abort;
             }
             Err(error) => error,
         };
         load.ledger.lock().failures.push(format!("{what}: {error}"));
-        return Verdict::Failed;
+        return OperationResult::Failed;
     }
 }
 
@@ -47,8 +51,8 @@ impl Producer {
     pub fn transactional(load: &Load, id: &str, time_out: &str) -> Self {
         let settings = [("transactional.id", id), ("transaction.timeout.ms", time_out)];
         let producer = Self::new(load, &settings);
-        let begin = || producer.inner.init_transactions(PATIENCE);
-        if settle(load, id, begin) != Verdict::Done {
+        let begin = || producer.inner.init_transactions(WAIT_TIMEOUT);
+        if settle(load, id, begin) != OperationResult::Done {
             load.ledger.lock().fault(format!("{id} cannot begin"));
         }
         producer
@@ -70,21 +74,23 @@ impl Producer {
     /// cannot always abort. A record in flight when the connection closed waits for its timeout.
     /// After an unanswered `AddPartitionsToTxn`, the client ends a transaction that the coordinator
     /// never saw, which Apache Kafka also rejects.
-    pub fn abort(&self, load: &Load, name: Name) -> Verdict {
+    pub fn abort(&self, load: &Load, name: Name) -> OperationResult {
         self.flush();
-        let verdict = settle(load, "abort", || self.inner.abort_transaction(PATIENCE));
+        let verdict = settle(load, "abort", || self.inner.abort_transaction(WAIT_TIMEOUT));
         load.ledger.lock().end(name, Outcome::Aborted);
         verdict
     }
 
     /// Commits the transaction, or aborts it if the commit requires that.
-    pub fn commit(&self, load: &Load, name: Name) -> Verdict {
-        let verdict = settle(load, "commit", || self.inner.commit_transaction(PATIENCE));
+    pub fn commit(&self, load: &Load, name: Name) -> OperationResult {
+        let verdict = settle(load, "commit", || self.inner.commit_transaction(WAIT_TIMEOUT));
         let outcome = match verdict {
-            Verdict::Done => Outcome::Committed,
-            Verdict::Abort if self.abort(load, name) == Verdict::Done => return verdict,
-            Verdict::Abort => return Verdict::Failed,
-            Verdict::Failed => Outcome::Unknown,
+            OperationResult::Done => Outcome::Committed,
+            OperationResult::Abort if self.abort(load, name) == OperationResult::Done => {
+                return verdict;
+            }
+            OperationResult::Abort => return OperationResult::Failed,
+            OperationResult::Failed => Outcome::Unknown,
         };
         load.ledger.lock().end(name, outcome);
         verdict
@@ -133,8 +139,8 @@ pub fn run(load: &Load, who: u64) {
                 load.ledger.lock().end(name, outcome);
                 false
             }
-            2..7 => producer.abort(load, name) == Verdict::Done,
-            _ => producer.commit(load, name) != Verdict::Failed,
+            2..7 => producer.abort(load, name) == OperationResult::Done,
+            _ => producer.commit(load, name) != OperationResult::Failed,
         };
         if !lives {
             drop(producer);

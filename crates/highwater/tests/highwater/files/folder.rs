@@ -10,13 +10,13 @@ use crate::process::http;
 use crate::process::{Server, highwater};
 
 /// Timeout for any wait, generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Place {
+struct ServerFolder {
     dir: tempfile::TempDir,
 }
 
-impl Place {
+impl ServerFolder {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         for folder in ["connectors", "files"] {
@@ -69,7 +69,7 @@ fn answer(server: &Server, path: &str) -> Value {
 }
 
 fn until(server: &Server, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let found = answer(server, path);
         if holds(&found) {
@@ -104,7 +104,7 @@ fn run(server: &Server, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-fn create(place: &Place, server: &Server, connector: &Value) -> String {
+fn create(place: &ServerFolder, server: &Server, connector: &Value) -> String {
     let file = place.dir.path().join("made.json");
     fs::write(&file, connector.to_string()).unwrap();
     run(server, &["connector", "create", "--file", file.to_str().unwrap()])
@@ -112,7 +112,7 @@ fn create(place: &Place, server: &Server, connector: &Value) -> String {
 
 #[test]
 fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     place.put("a.json", &place.source("a", "one").to_string());
     place.put("bad.json", "{");
     place.put("notes.txt", "no connector");
@@ -166,7 +166,7 @@ fn connectors_follow_their_files_and_bad_files_disturb_no_others() {
 #[test]
 fn file_changes_are_applied_after_kills() {
     const LIVES: usize = 6;
-    let place = Place::new();
+    let place = ServerFolder::new();
     for life in 0..LIVES {
         let server = place.server();
         let topic = format!("topic-{life}");
@@ -189,7 +189,7 @@ fn file_changes_are_applied_after_kills() {
 
 #[test]
 fn file_written_in_pieces_is_applied_completely() {
-    let place = Place::new();
+    let place = ServerFolder::new();
     let server = place.server();
     let whole = format!(
         "name=a\nconnector.class=FileStreamSource\nfile={}\ntopic=whole\nbatch.size=7\n",

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::{Guarded, ROLES, body};
-use crate::process::waiting::PATIENCE;
+use crate::process::waiting::WAIT_TIMEOUT;
 
 /// The users without a role, and their grants.
 const GRANTED: [(&str, &[&str]); 4] = [
@@ -113,7 +113,7 @@ impl Guarded {
         )
         .await;
         let status = format!("/connectors/connector-{number}/status");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !self.get("admin", &status).await.is_some_and(|answer| answer.contains("FAILED")) {
             assert!(Instant::now() < deadline, "the task does not fail");
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -28,7 +28,7 @@ fn queue() -> BatchQueue {
 
 fn push(queue: &mut BatchQueue, values: std::ops::RangeInclusive<u64>) {
     for value in values {
-        queue.push(&record(value), Book::Records, value, Instant::now());
+        queue.push(&record(value), RecordClass::Records, value, Instant::now());
     }
 }
 
@@ -244,10 +244,10 @@ fn oversized_batch_is_split_and_lowers_the_size_limit() {
     assert_eq!(Batch::parse(&batch).unwrap().header.record_count, 3);
     assert!(queue.halve(sequence).unwrap());
     let (first, _) = next(&mut queue).unwrap();
-    assert_eq!(queue.stored(first, Instant::now()), [run(Book::Records, 1, 1)]);
+    assert_eq!(queue.stored(first, Instant::now()), [run(RecordClass::Records, 1, 1)]);
     let (second, _) = next(&mut queue).unwrap();
     assert_eq!((first, second), (0, 1), "records keep their sequence numbers");
-    assert_eq!(queue.stored(second, Instant::now()), [run(Book::Records, 2, 2)]);
+    assert_eq!(queue.stored(second, Instant::now()), [run(RecordClass::Records, 2, 2)]);
     push(&mut queue, 4..=6);
     let (sequence, batch) = next(&mut queue).unwrap();
     assert_eq!(Batch::parse(&batch).unwrap().header.record_count, 1);
@@ -256,14 +256,18 @@ fn oversized_batch_is_split_and_lowers_the_size_limit() {
 
 #[test]
 fn record_and_offset_runs_are_split_at_the_batch_boundary() {
-    let runs = [run(Book::Records, 5, 2), run(Book::Offsets, 1, 1), run(Book::Records, 7, 3)];
+    let runs = [
+        run(RecordClass::Records, 5, 2),
+        run(RecordClass::Offsets, 1, 1),
+        run(RecordClass::Records, 7, 3),
+    ];
     let [before, behind] = split(&runs, 4);
-    assert_eq!(before, [runs[0].clone(), runs[1].clone(), run(Book::Records, 7, 1)]);
-    assert_eq!(behind, [run(Book::Records, 8, 2)]);
+    assert_eq!(before, [runs[0].clone(), runs[1].clone(), run(RecordClass::Records, 7, 1)]);
+    assert_eq!(behind, [run(RecordClass::Records, 8, 2)]);
     assert_eq!(split(&runs, 3), [runs[..2].to_vec(), runs[2..].to_vec()]);
 }
 
-fn run(book: Book, first: u64, count: u64) -> Run {
+fn run(book: RecordClass, first: u64, count: u64) -> Run {
     Run { book, first, count }
 }
 
@@ -272,13 +276,13 @@ fn batch_lingers_unless_full_or_hurried() {
     let linger = Duration::from_secs(5);
     let mut queue = queue();
     let now = Instant::now();
-    queue.push(&record(1), Book::Records, 1, now);
+    queue.push(&record(1), RecordClass::Records, 1, now);
     assert!(!queue.is_ready(now, linger) && queue.is_ready(now + linger, linger));
     queue.hurry();
     assert!(queue.is_ready(now, linger));
     let (sequence, _) = queue.next(PRODUCER, now, linger).unwrap().unwrap();
     queue.stored(sequence, now);
-    queue.push(&record(2), Book::Records, 2, now);
+    queue.push(&record(2), RecordClass::Records, 2, now);
     assert!(!queue.is_ready(now, linger), "the hurry is over");
     push(&mut queue, 3..=10);
     assert!(queue.is_ready(now + Duration::from_secs(1), linger));

@@ -25,7 +25,7 @@ use crate::segment::Segment;
 use crate::{LogError, TopicConfig};
 use error::CopyError;
 use manifest::{PartitionManifest, TopicManifest};
-use segment_copy::{CopyProgress, Extract, make_folder};
+use segment_copy::{CopyProgress, SegmentRange, make_folder};
 
 /// Name of the file that records which cluster owns the archive.
 pub(crate) const FILE: &str = "archive.json";
@@ -150,7 +150,7 @@ impl Archive {
         let place = &partition.place;
         let to = self.archived_to(place.topic_id, place.index).unwrap_or(0);
         let Some(segment) = first_due(partition, to, end) else { return Ok(false) };
-        let Some(extract) = Extract::whole(&segment)? else { return Ok(false) };
+        let Some(extract) = SegmentRange::whole(&segment)? else { return Ok(false) };
         let topic = TopicManifest::folder(&self.config.dir, place.topic_id);
         let folder = topic.join(place.index.to_string());
         for dir in [&topic, &folder] {

@@ -55,7 +55,7 @@ impl CopyProgress {
 
 /// The part of a segment to copy.
 #[derive(Debug)]
-pub(crate) struct Extract {
+pub(crate) struct SegmentRange {
     segment: Arc<Segment>,
     /// Number of data bytes to copy.
     pub(crate) bytes: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Extract {
     is_closed: bool,
 }
 
-impl Extract {
+impl SegmentRange {
     /// Selects all of a closed segment. Returns `None` if it is empty.
     pub(crate) fn whole(segment: &Arc<Segment>) -> Result<Option<Self>, LogError> {
         let indexed = segment.offset_index.last()?.map_or(0, |(_, position)| position);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use crate::LogError;
 use crate::disk::atomic_file::{self, UNFINISHED};
 use crate::disk::file_name::{self, FileKind};
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::leader_epochs::LeaderEpochs;
 use crate::producer::state_manager::ProducerStateManager;
 use crate::producer::unstable_transactions::UnstableTransactions;
@@ -29,7 +29,7 @@ use segment::{Rebuilt, Tail, open_indexed, rebuild};
 
 /// The way in which the partition was last stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Ended {
+pub(crate) enum ShutdownKind {
     /// A clean shutdown at this log end offset.
     Cleanly { log_end: i64 },
     /// A crash or power loss.
@@ -57,9 +57,9 @@ pub(crate) struct Recovered {
 
 /// Recovers a partition from its files. `interval` is `index.interval.bytes`.
 pub(crate) fn recover(
-    place: &Place,
+    place: &PartitionDir,
     interval: u64,
-    ended: Ended,
+    ended: ShutdownKind,
     now_ms: i64,
 ) -> Result<Recovered, LogError> {
     place.check_metadata()?;
@@ -67,17 +67,17 @@ pub(crate) fn recover(
     place.end_swaps()?;
     let mut epochs = place.read_epochs()?;
     let ended = match ended {
-        Ended::Cut(_) => ended,
-        _ => place.noted_cut(epochs.current())?.map_or(ended, Ended::Cut),
+        ShutdownKind::Cut(_) => ended,
+        _ => place.noted_cut(epochs.current())?.map_or(ended, ShutdownKind::Cut),
     };
     let log_start = place.read_log_start()?;
-    if let Ended::Cut(at) = ended {
+    if let ShutdownKind::Cut(at) = ended {
         // Truncate before `clear`: a segment after the truncation point must not make its
         // predecessor look obsolete.
         place.cut(&bases(&list(place)?), at)?;
     }
     let bases = clear(place, log_start)?;
-    let reading = Reading { interval, holes_below: place.read_compaction_point()? };
+    let reading = ScanOptions { interval, holes_below: place.read_compaction_point()? };
     let Opened { segments, clean, batches_cut } = open_segments(place, &bases, reading, ended)?;
     let log_end = segments.last().map_or(0, |segment| segment.segment_end().next_offset);
     if log_end < log_start {
@@ -86,7 +86,7 @@ pub(crate) fn recover(
             format!("the log end offset {log_end} is before the log start offset {log_start}"),
         ));
     }
-    if matches!(ended, Ended::Cut(_)) || epochs.passes(log_end) {
+    if matches!(ended, ShutdownKind::Cut(_)) || epochs.passes(log_end) {
         epochs.begin(log_end);
         place.put_epochs(&epochs)?;
     }
@@ -108,7 +108,7 @@ pub(crate) fn recover(
 }
 
 /// Removes unfinished files and segments below the log start. Returns the remaining base offsets.
-fn clear(place: &Place, log_start: i64) -> Result<Vec<i64>, LogError> {
+fn clear(place: &PartitionDir, log_start: i64) -> Result<Vec<i64>, LogError> {
     let files = list(place)?;
     let mut bases = bases(&files);
     // As in retention, a segment is obsolete if the next one begins at or below the log start.
@@ -149,7 +149,7 @@ fn bases(files: &[(i64, FileKind)]) -> Vec<i64> {
 }
 
 /// Lists the files that are named after an offset, and removes temporary files.
-pub(crate) fn list(place: &Place) -> Result<Vec<(i64, FileKind)>, LogError> {
+pub(crate) fn list(place: &PartitionDir) -> Result<Vec<(i64, FileKind)>, LogError> {
     let entries = place.fs.list(&place.dir).map_err(LogError::io("list", &place.dir))?;
     for entry in entries.iter().filter(|entry| entry.name.ends_with(UNFINISHED)) {
         atomic_file::remove_if_there(place.fs.as_ref(), &place.dir.join(&entry.name))?;
@@ -159,7 +159,7 @@ pub(crate) fn list(place: &Place) -> Result<Vec<(i64, FileKind)>, LogError> {
 
 /// Parameters for a full scan of a segment.
 #[derive(Clone, Copy, Debug)]
-struct Reading {
+struct ScanOptions {
     /// `index.interval.bytes`.
     interval: u64,
     /// The compaction point. Gaps between batches are allowed only below it.
@@ -173,10 +173,10 @@ struct Opened {
 }
 
 fn open_segments(
-    place: &Place,
+    place: &PartitionDir,
     bases: &[i64],
-    reading: Reading,
-    ended: Ended,
+    reading: ScanOptions,
+    ended: ShutdownKind,
 ) -> Result<Opened, LogError> {
     let mut opened =
         Opened { segments: Vec::with_capacity(bases.len()), clean: true, batches_cut: false };
@@ -194,7 +194,12 @@ fn open_segments(
     Ok(opened)
 }
 
-fn open_closed(place: &Place, base: i64, next: i64, reading: Reading) -> Result<Segment, LogError> {
+fn open_closed(
+    place: &PartitionDir,
+    base: i64,
+    next: i64,
+    reading: ScanOptions,
+) -> Result<Segment, LogError> {
     let fs = place.fs.as_ref();
     let segment = match open_indexed(fs, &place.dir, base)? {
         Some(segment) => segment,
@@ -218,20 +223,25 @@ fn open_closed(place: &Place, base: i64, next: i64, reading: Reading) -> Result<
     ))
 }
 
-fn read(place: &Place, base: i64, reading: Reading, tail: Tail) -> Result<Rebuilt, LogError> {
-    let Reading { interval, holes_below } = reading;
+fn read(
+    place: &PartitionDir,
+    base: i64,
+    reading: ScanOptions,
+    tail: Tail,
+) -> Result<Rebuilt, LogError> {
+    let ScanOptions { interval, holes_below } = reading;
     rebuild(place.fs.as_ref(), &place.dir, base, interval, holes_below, tail)
 }
 
 /// Opens the last segment. The flag is true if it was closed cleanly.
 fn open_active(
-    place: &Place,
+    place: &PartitionDir,
     base: i64,
-    reading: Reading,
-    ended: Ended,
+    reading: ScanOptions,
+    ended: ShutdownKind,
 ) -> Result<(Rebuilt, bool), LogError> {
     let fs = place.fs.as_ref();
-    if let Ended::Cleanly { log_end } = ended
+    if let ShutdownKind::Cleanly { log_end } = ended
         && let Some(segment) = open_indexed(fs, &place.dir, base)?
         && segment.segment_end().next_offset == log_end
     {
@@ -239,14 +249,14 @@ fn open_active(
     }
     let tail = match ended {
         // A clean shutdown synced everything, so missing data cannot be a torn tail.
-        Ended::Cleanly { .. } => Tail::Refuse,
-        Ended::Uncleanly => Tail::CutFrom(place.read_recovery_point()?),
-        Ended::Cut(at) => Tail::CutFrom(at.offset),
+        ShutdownKind::Cleanly { .. } => Tail::Refuse,
+        ShutdownKind::Uncleanly => Tail::CutFrom(place.read_recovery_point()?),
+        ShutdownKind::Cut(at) => Tail::CutFrom(at.offset),
     };
     let rebuilt = read(place, base, reading, tail)?;
     let segment = &rebuilt.segment;
     match ended {
-        Ended::Cleanly { log_end } if segment.segment_end().next_offset != log_end => {
+        ShutdownKind::Cleanly { log_end } if segment.segment_end().next_offset != log_end => {
             let segment_end = segment.segment_end();
             let end = segment_end.next_offset;
             Err(segment.damaged(
@@ -256,7 +266,7 @@ fn open_active(
                 ),
             ))
         }
-        Ended::Cleanly { .. } => Ok((rebuilt, true)),
-        Ended::Uncleanly | Ended::Cut(_) => Ok((rebuilt, false)),
+        ShutdownKind::Cleanly { .. } => Ok((rebuilt, true)),
+        ShutdownKind::Uncleanly | ShutdownKind::Cut(_) => Ok((rebuilt, false)),
     }
 }

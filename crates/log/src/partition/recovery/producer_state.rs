@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::file_name::{self, FileKind};
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::recovery;
 use crate::producer::end_marker::{EndMarker, MarkerKind};
 use crate::producer::snapshot;
@@ -22,7 +22,7 @@ use crate::segment::transaction_index::Entry;
 /// Returns the producer state at the log end. Also recreates lost snapshots and transaction
 /// indexes, which cannot be rebuilt once the earlier segments are deleted.
 pub(crate) fn load(
-    place: &Place,
+    place: &PartitionDir,
     segments: &[Arc<Segment>],
     log_end: i64,
     now_ms: i64,
@@ -67,7 +67,7 @@ fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogE
 /// Writes a rebuilt transaction index. A closed segment gets the file even if it is empty, or it
 /// would be scanned at every start.
 fn put_transaction_index(
-    place: &Place,
+    place: &PartitionDir,
     segment: &Segment,
     aborted: &[Entry],
     closed: bool,
@@ -116,7 +116,7 @@ fn replay(
 /// Returns the offsets of the valid snapshots. Removes snapshots that match neither a segment's
 /// base offset nor the log end.
 fn whole_snapshots(
-    place: &Place,
+    place: &PartitionDir,
     segments: &[Arc<Segment>],
     log_end: i64,
 ) -> Result<BTreeSet<i64>, LogError> {
@@ -136,7 +136,10 @@ fn whole_snapshots(
     Ok(whole)
 }
 
-fn read_snapshot(place: &Place, offset: i64) -> Result<Option<ProducerStateManager>, LogError> {
+fn read_snapshot(
+    place: &PartitionDir,
+    offset: i64,
+) -> Result<Option<ProducerStateManager>, LogError> {
     let path = file_name::path(&place.dir, offset, FileKind::Snapshot);
     let content = atomic_file::read(place.fs.as_ref(), &path)?;
     Ok(content.as_deref().and_then(snapshot::decode))

@@ -17,7 +17,7 @@ pub struct RecoveryProgress {
 
 /// The outcome of recovering one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum RecoveryOutcome {
     /// The partition is intact, apart from a possible torn tail.
     Whole,
     /// The partition was truncated, and valid batches after the corruption were removed.
@@ -59,9 +59,9 @@ impl RecoveryProgress {
         self.partitions.store(partitions, Ordering::Relaxed);
     }
 
-    pub(crate) fn one_more(&self, partition: String, clean: bool, found: Found) {
-        self.offline.fetch_add(usize::from(found == Found::Offline), Ordering::Relaxed);
-        if found == Found::Cut {
+    pub(crate) fn one_more(&self, partition: String, clean: bool, found: RecoveryOutcome) {
+        self.offline.fetch_add(usize::from(found == RecoveryOutcome::Offline), Ordering::Relaxed);
+        if found == RecoveryOutcome::Cut {
             self.cut.lock().push(partition);
         }
         self.unclean.fetch_add(usize::from(!clean), Ordering::Relaxed);

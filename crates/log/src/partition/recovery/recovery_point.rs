@@ -9,7 +9,7 @@
 use crate::LogError;
 use crate::disk::atomic_file;
 use crate::disk::fs::OpenMode;
-use crate::partition::checkpoint::Place;
+use crate::partition::checkpoint::PartitionDir;
 use crate::partition::{Partition, Writer};
 
 const FILE: &str = "recovery-point";
@@ -41,7 +41,7 @@ pub(crate) fn parse(content: &[u8]) -> Option<i64> {
     (to_text(offset) == text).then_some(offset)
 }
 
-impl Place {
+impl PartitionDir {
     /// Returns the offset below which all records were synced, or 0 if unknown.
     pub(crate) fn read_recovery_point(&self) -> Result<i64, LogError> {
         let path = self.dir.join(FILE);

@@ -146,13 +146,13 @@ fn keep_aside(
     site!("aside.folder", atomic_file::sync_parent(fs, aside))
 }
 
-struct Found {
+struct SegmentScan {
     segment_end: SegmentEnd,
     points: Vec<IndexPoint>,
     broken: Option<(u64, String)>,
 }
 
-impl Found {
+impl SegmentScan {
     /// Rejects a segment that ends or is corrupt below its synced offset.
     fn check(&self, path: &Path, tail: Tail) -> Result<(), LogError> {
         let end = self.segment_end.next_offset;
@@ -177,9 +177,9 @@ fn read_whole(
     base_offset: i64,
     interval: u64,
     holes_below: i64,
-) -> Result<Found, LogError> {
+) -> Result<SegmentScan, LogError> {
     let mut found =
-        Found { segment_end: SegmentEnd::new(base_offset), points: Vec::new(), broken: None };
+        SegmentScan { segment_end: SegmentEnd::new(base_offset), points: Vec::new(), broken: None };
     loop {
         match scan.step()? {
             Step::Batch { header, position }
@@ -212,7 +212,7 @@ fn write_indexes(
     fs: &dyn FileSystem,
     dir: &Path,
     base_offset: i64,
-    found: &Found,
+    found: &SegmentScan,
 ) -> Result<(), LogError> {
     let points = &found.points;
     let mut offsets = Vec::with_capacity(points.len() * 8);

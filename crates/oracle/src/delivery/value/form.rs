@@ -49,7 +49,7 @@ pub enum Form {
 
 /// The reason why a literal is not a valid value of its column. It never quotes the literal.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Misfit {
+pub(crate) enum LiteralError {
     #[error("the value was unexpectedly written as {0}")]
     Kind(&'static str),
     #[error("the value does not match the session's formats")]
@@ -128,7 +128,7 @@ impl Form {
         self,
         mut literal: &'a Literal<'_>,
         scratch: &'a mut Scratch,
-    ) -> Result<Cell<'a>, Misfit> {
+    ) -> Result<Cell<'a>, LiteralError> {
         use Literal as L;
         while let L::Json(value) = literal {
             literal = value;
@@ -139,21 +139,21 @@ impl Form {
             mask.as_deref().is_none_or(|mask| temporal::is_mask(mask, expected))
         };
         let text = match (self, literal) {
-            (Self::Unread, _) => return Err(Misfit::Unread),
+            (Self::Unread, _) => return Err(LiteralError::Unread),
             (_, L::Null) => return Ok(Cell::Null),
             (Self::Text | Self::Clob, L::Text(text) | L::National(text)) => Some(&**text),
             (Self::Integer, L::Text(text)) => number::integer(text).map(|it| kept(it, out)),
             (Self::Decimal, L::Text(text)) => number::decimal(text).map(|it| kept(it, out)),
             (Self::Float, L::Text(text)) => number::float(text, out),
             (Self::Raw | Self::Blob, L::Raw(hex)) => {
-                return bytes(hex, &mut scratch.bytes).map(Cell::Bytes).ok_or(Misfit::Text);
+                return bytes(hex, &mut scratch.bytes).map(Cell::Bytes).ok_or(LiteralError::Text);
             }
             (Self::Blob, L::EmptyBlob) => return Ok(Cell::Bytes(&[])),
             (Self::Clob, L::EmptyClob) => Some(""),
             // The literal is a placeholder for a value that is written in pieces.
             (Self::Xml, _) | (Self::Text, L::EmptyClob) => return Ok(Cell::Unavailable),
             (Self::Date, L::Date { mask, .. }) if !temporal::is_mask(mask, DATE_MASK) => {
-                return Err(Misfit::Mask(mask.chars().take(64).collect()));
+                return Err(LiteralError::Mask(mask.chars().take(64).collect()));
             }
             (Self::Date, L::Date { value, .. }) => temporal::date(value, out),
             (Self::Timestamp, L::Timestamp { value, mask }) => {
@@ -167,9 +167,9 @@ impl Form {
             }
             (Self::YearToMonth, L::YearToMonth(text)) => temporal::year_to_month(text, out),
             (Self::DayToSecond, L::DayToSecond(text)) => temporal::day_to_second(text, out),
-            (_, other) => return Err(Misfit::Kind(kind(other))),
+            (_, other) => return Err(LiteralError::Kind(kind(other))),
         };
-        text.map(Cell::Text).ok_or(Misfit::Text)
+        text.map(Cell::Text).ok_or(LiteralError::Text)
     }
 }
 
@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(number(10, 2), Form::Decimal);
     }
 
-    fn written(form: Form, literal: &Literal<'_>) -> Result<String, Misfit> {
+    fn written(form: Form, literal: &Literal<'_>) -> Result<String, LiteralError> {
         let column = vec![ColumnSchema::new("C", form.logical_type(), true)];
         let table = TableSchema::new(["D", "S", "T"], "t".into(), 1, column, Key::Columns(vec![0]));
         let mut scratch = Scratch::default();
@@ -320,21 +320,27 @@ mod tests {
             assert!(!error.to_string().contains("secret"), "{error}");
             error
         };
-        assert_eq!(refused(Form::Integer, &text("secret")), Misfit::Text);
-        assert_eq!(refused(Form::Integer, &text("1.5")), Misfit::Text);
-        assert_eq!(refused(Form::Date, &text("secret")), Misfit::Kind("a quoted string"));
-        assert_eq!(refused(Form::Text, &Literal::Raw("c102".into())), Misfit::Kind("HEXTORAW"));
-        assert_eq!(refused(Form::Raw, &Literal::Raw("+f".into())), Misfit::Text);
-        assert_eq!(refused(Form::Raw, &Literal::Raw("abc".into())), Misfit::Text);
-        assert_eq!(refused(Form::Blob, &Literal::EmptyClob), Misfit::Kind("EMPTY_CLOB"));
-        assert_eq!(refused(Form::Unread, &Literal::Null), Misfit::Unread);
-        assert_eq!(refused(Form::Text, &Literal::Unsupported), Misfit::Kind("Unsupported Type"));
+        assert_eq!(refused(Form::Integer, &text("secret")), LiteralError::Text);
+        assert_eq!(refused(Form::Integer, &text("1.5")), LiteralError::Text);
+        assert_eq!(refused(Form::Date, &text("secret")), LiteralError::Kind("a quoted string"));
+        assert_eq!(
+            refused(Form::Text, &Literal::Raw("c102".into())),
+            LiteralError::Kind("HEXTORAW")
+        );
+        assert_eq!(refused(Form::Raw, &Literal::Raw("+f".into())), LiteralError::Text);
+        assert_eq!(refused(Form::Raw, &Literal::Raw("abc".into())), LiteralError::Text);
+        assert_eq!(refused(Form::Blob, &Literal::EmptyClob), LiteralError::Kind("EMPTY_CLOB"));
+        assert_eq!(refused(Form::Unread, &Literal::Null), LiteralError::Unread);
+        assert_eq!(
+            refused(Form::Text, &Literal::Unsupported),
+            LiteralError::Kind("Unsupported Type")
+        );
         let other = Literal::Other("MDSYS.SDO_POINT('secret')".into());
-        assert_eq!(refused(Form::Text, &other), Misfit::Kind("an object type constructor"));
+        assert_eq!(refused(Form::Text, &other), LiteralError::Kind("an object type constructor"));
         let date = Literal::Date { value: "06-MAY-24".into(), mask: "DD-MON-RR".into() };
-        assert_eq!(refused(Form::Date, &date), Misfit::Mask("DD-MON-RR".to_owned()));
+        assert_eq!(refused(Form::Date, &date), LiteralError::Mask("DD-MON-RR".to_owned()));
         let mask = Some("DD-MON-RR HH.MI.SSXFF AM".into());
         let timestamp = Literal::Timestamp { value: "2024-05-06 07:08:09".into(), mask };
-        assert_eq!(refused(Form::Timestamp, &timestamp), Misfit::Text);
+        assert_eq!(refused(Form::Timestamp, &timestamp), LiteralError::Text);
     }
 }

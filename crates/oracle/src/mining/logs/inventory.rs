@@ -15,7 +15,7 @@ pub type ThreadLogs = Vec<RedoLog>;
 
 /// The inputs for selecting logs.
 #[derive(Clone, Copy, Debug)]
-pub struct Need<'a> {
+pub struct InventoryRequest<'a> {
     /// The cursor from which logs are needed.
     pub cursor: &'a Cursor,
     /// The database's threads. They must be read after the current SCN and before the logs are
@@ -74,7 +74,7 @@ impl Inventory {
 /// between others or before a thread's first.
 pub fn choose(
     listed: &[RedoLog],
-    need: &Need<'_>,
+    need: &InventoryRequest<'_>,
     end_before: EndBefore<'_>,
 ) -> Result<Inventory, MiningError> {
     let mut threads = BTreeMap::new();
@@ -117,7 +117,7 @@ fn first_whole(copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
     oldest.map(|log| log.first)
 }
 
-fn taking_part(listed: &[RedoLog], need: &Need<'_>) -> BTreeSet<RedoThread> {
+fn taking_part(listed: &[RedoLog], need: &InventoryRequest<'_>) -> BTreeSet<RedoThread> {
     let enabled = need.threads.iter().filter(|state| state.is_enabled).map(|state| state.thread);
     let with_redo = listed.iter().filter(|log| holds_redo(log, need.cursor));
     enabled.chain(with_redo.map(|log| log.thread)).collect()
@@ -254,7 +254,12 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
 }
 
 /// Returns the first SCN for which the thread's log is not listed.
-fn end_of(thread: RedoThread, logs: &[RedoLog], listed: &[RedoLog], need: &Need<'_>) -> Scn {
+fn end_of(
+    thread: RedoThread,
+    logs: &[RedoLog],
+    listed: &[RedoLog],
+    need: &InventoryRequest<'_>,
+) -> Scn {
     let newest = logs.last();
     let end = newest.map_or(need.cursor.scn, |log| log.next);
     let state = need.threads.iter().find(|state| state.thread == thread);
@@ -272,3 +277,8 @@ fn end_of(thread: RedoThread, logs: &[RedoLog], listed: &[RedoLog], need: &Need<
         false => Scn::MAX,
     }
 }
+
+// Former names.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `InventoryRequest`")]
+pub type Need<'a> = InventoryRequest<'a>;

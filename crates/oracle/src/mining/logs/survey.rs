@@ -3,7 +3,7 @@
 use crate::session::{LogQuery, RedoLog, Session, SessionError};
 use crate::{Cursor, Scn};
 
-use super::inventory::{self, Inventory, Need};
+use super::inventory::{self, Inventory, InventoryRequest};
 use super::topology::{Topology, check_threads};
 use crate::mining::failure::MiningError;
 use crate::mining::settings::MiningSettings;
@@ -18,7 +18,7 @@ pub struct Survey {
 }
 
 /// Queries the current SCN, then the threads, then the logs. The order matters; see
-/// [`Need::threads`].
+/// [`InventoryRequest::threads`].
 ///
 /// # Errors
 /// Fails with CDC-2001 or CDC-2002 if redo is missing, with CDC-5001 if too many threads are
@@ -32,7 +32,7 @@ pub fn survey(
     let current = session.current_scn()?;
     let threads = session.threads()?;
     check_threads(&threads, settings)?;
-    let need = Need {
+    let need = InventoryRequest {
         cursor,
         threads: &threads,
         capture: settings.capture,
@@ -50,7 +50,7 @@ pub fn survey(
 fn look(
     session: &mut dyn Session,
     topology: &Topology,
-    need: &Need<'_>,
+    need: &InventoryRequest<'_>,
 ) -> Result<Inventory, MiningError> {
     let listed = list(session, topology, need.cursor.scn.previous(), Scn::MAX)?;
     inventory::choose(&listed, need, &mut |log| end_before(session, topology, log))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::mining::logs::inventory::{Inventory, Need, choose};
+use crate::mining::logs::inventory::{Inventory, InventoryRequest, choose};
 use crate::mining::logs::safe_end::safe_end;
 use crate::mining::{CaptureMode, MiningError};
 use crate::session::{LogPlace, RedoLog, ThreadState};
@@ -57,7 +57,7 @@ impl Asked {
 
     /// Selects logs, treating `listed` as the whole catalog.
     fn choose(&self, listed: &[RedoLog]) -> Result<Inventory, OracleError> {
-        let need = Need {
+        let need = InventoryRequest {
             cursor: &self.cursor,
             threads: &self.threads,
             capture: self.capture,

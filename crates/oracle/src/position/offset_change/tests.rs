@@ -45,8 +45,8 @@ fn asked(current: Option<&Value>, wanted: &Value, allow_skip: bool) -> Result<Va
     let change =
         OffsetChange { current: current.map(offset), wanted: Some(offset(wanted)), allow_skip };
     match judge(&change, &available()) {
-        OffsetVerdict::Accepted(offset) => Ok(Value::Object(offset.unwrap().0)),
-        OffsetVerdict::Refused { what, remedy } => {
+        OffsetDecision::Accepted(offset) => Ok(Value::Object(offset.unwrap().0)),
+        OffsetDecision::Refused { what, remedy } => {
             assert!(!remedy.is_empty());
             Err(what)
         }
@@ -212,7 +212,7 @@ fn an_offset_that_cannot_be_read_is_refused() {
 #[test]
 fn removing_is_always_accepted() {
     let change = OffsetChange { current: None, wanted: None, allow_skip: false };
-    assert_eq!(judge(&change, &available()), OffsetVerdict::Accepted(None));
+    assert_eq!(judge(&change, &available()), OffsetDecision::Accepted(None));
 }
 
 #[test]

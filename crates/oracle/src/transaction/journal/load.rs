@@ -27,12 +27,12 @@ pub trait StoredPosition {
 #[derive(Debug)]
 pub struct JournalIndex {
     server: String,
-    chunks: BTreeMap<ChunkKey, Found>,
+    chunks: BTreeMap<ChunkKey, IndexedChunk>,
 }
 
 /// A chunk found in the topic.
 #[derive(Debug)]
-struct Found {
+struct IndexedChunk {
     /// The offset of the chunk's record.
     place: u64,
     head: ChunkHead,
@@ -75,7 +75,7 @@ pub struct Returning {
 #[derive(Debug)]
 pub struct JournalPlan {
     /// Valid chunks that have not been read yet.
-    unread: BTreeMap<ChunkId, (ChunkKey, Found)>,
+    unread: BTreeMap<ChunkId, (ChunkKey, IndexedChunk)>,
     transactions: HashMap<TransactionKey, Journaled>,
     starts: Vec<(TransactionKey, Start)>,
     tombstones: Vec<JournalRecord>,
@@ -100,7 +100,7 @@ impl JournalIndex {
         match &record.value {
             Some(value) => {
                 let (head, _) = ChunkHead::decode(&key, value)?;
-                self.chunks.insert(key, Found { place, head });
+                self.chunks.insert(key, IndexedChunk { place, head });
             }
             None => drop(self.chunks.remove(&key)),
         }
@@ -168,7 +168,7 @@ impl JournalPlan {
     /// Groups the chunks by transaction. Checks that their numbers have no gap, and that each
     /// starts where the previous one ends.
     fn join(&mut self, now: Instant) -> Result<(), OracleError> {
-        for (key, Found { head, .. }) in self.unread.values() {
+        for (key, IndexedChunk { head, .. }) in self.unread.values() {
             let journaled = self.transactions.entry(key.transaction).or_insert_with(|| {
                 self.starts.extend(head.start.clone().map(|start| (key.transaction, start)));
                 Journaled {
@@ -220,7 +220,7 @@ impl JournalPlan {
     /// Returns summaries of the transactions to restore. Call it before any frame is taken.
     pub fn returning(&self) -> Vec<Returning> {
         let firsts = self.unread.values().filter(|(key, _)| key.number == 0);
-        let told = |(key, Found { head, .. }): &(ChunkKey, Found)| {
+        let told = |(key, IndexedChunk { head, .. }): &(ChunkKey, IndexedChunk)| {
             let Journaled { chunks, last, changes, .. } =
                 self.transactions.get(&key.transaction)?;
             let user = head.start.as_ref().and_then(|start| start.user.clone());

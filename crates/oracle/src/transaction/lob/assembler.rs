@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 
-use super::change::{Keeping, OpenChange};
+use super::change::{ContentLimit, OpenChange};
 use super::piece::{LobEdit, LobHead, LobPiece, RowPiece};
 use super::row_id::{is_placeholder, synthetic};
 use crate::{Change, LobColumn, LobValue, RedoPoint, TableName, TransactionKey};
@@ -39,7 +39,7 @@ pub struct LobSettings {
 /// its first row.
 #[derive(Debug)]
 pub struct LobAssembler {
-    keeping: Keeping,
+    keeping: ContentLimit,
     transactions: HashMap<TransactionKey, Assembly>,
 }
 
@@ -74,8 +74,8 @@ impl LobAssembler {
     /// Creates an assembler with no open changes.
     pub fn new(settings: LobSettings) -> Self {
         let keeping = match settings.mode {
-            LobMode::Skip => Keeping::Nothing,
-            LobMode::Inline | LobMode::Reselect => Keeping::UpTo(settings.max_bytes),
+            LobMode::Skip => ContentLimit::Nothing,
+            LobMode::Inline | LobMode::Reselect => ContentLimit::UpTo(settings.max_bytes),
         };
         Self { keeping, transactions: HashMap::new() }
     }
@@ -170,7 +170,7 @@ impl LobAssembler {
 }
 
 impl Assembly {
-    fn lob(&mut self, piece: LobPiece, keeping: Keeping) -> Vec<Change> {
+    fn lob(&mut self, piece: LobPiece, keeping: ContentLimit) -> Vec<Change> {
         let LobPiece { change, head, mut edit } = piece;
         if edit == LobEdit::Locator {
             self.locator = Some(Locator { change, head, is_fresh: true });

@@ -11,7 +11,7 @@ const STRING_MAX_BYTES: u64 = 4 * 32_767;
 
 /// The amount of large object content that is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Keeping {
+pub(crate) enum ContentLimit {
     /// No content.
     Nothing,
     /// Values up to this many bytes.
@@ -30,7 +30,7 @@ pub(crate) struct OpenChange {
     written: Vec<WrittenLob>,
     /// The column whose value was begun and has not ended.
     begun: Option<LobTarget>,
-    keeping: Keeping,
+    keeping: ContentLimit,
 }
 
 /// A large object that is written by separate redo rows.
@@ -45,13 +45,13 @@ struct WrittenLob {
 
 impl OpenChange {
     /// Opens a change for a row with a placeholder ROWID.
-    pub(crate) fn row(piece: RowPiece, keeping: Keeping) -> Self {
+    pub(crate) fn row(piece: RowPiece, keeping: ContentLimit) -> Self {
         let RowPiece { change, before, after, lobs } = piece;
         Self { change, before, after, set: lobs, written: Vec::new(), begun: None, keeping }
     }
 
     /// Opens a change that only writes large objects, starting at its first row.
-    pub(crate) fn lobs(change: Change, row: RowImage, keeping: Keeping) -> Self {
+    pub(crate) fn lobs(change: Change, row: RowImage, keeping: ContentLimit) -> Self {
         let (after, set, written) = (RowImage::default(), Vec::new(), Vec::new());
         Self { change, before: row, after, set, written, begun: None, keeping }
     }
@@ -135,8 +135,8 @@ impl OpenChange {
     fn limit(&self, kind: LobKind) -> u64 {
         match self.keeping {
             _ if kind == LobKind::String => STRING_MAX_BYTES,
-            Keeping::Nothing => 0,
-            Keeping::UpTo(limit) => limit,
+            ContentLimit::Nothing => 0,
+            ContentLimit::UpTo(limit) => limit,
         }
     }
 
@@ -162,7 +162,8 @@ impl OpenChange {
     }
 
     fn is_kept(&self, target: &LobTarget) -> bool {
-        target.is_captured && (target.kind == LobKind::String || self.keeping != Keeping::Nothing)
+        target.is_captured
+            && (target.kind == LobKind::String || self.keeping != ContentLimit::Nothing)
     }
 
     /// Returns true if an UPDATE is the last row of this change's statement. That row has the ROWID, and

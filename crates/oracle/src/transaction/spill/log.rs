@@ -6,8 +6,8 @@ use std::ops::Range;
 use super::file::{SpillDirectory, SpillError, SpillFile};
 use super::frame::{Frame, Head, TableDictionary, encode_change, encode_undo};
 use super::reader::{FrameReader, InFile, damaged};
-use crate::transaction::survivors::{Blocks, Mark};
 use crate::transaction::undo::{ChangeKey, Undo};
+use crate::transaction::undo_resolver::{Blocks, Mark};
 use crate::{Change, OracleError, TransactionKey};
 
 /// Number of bytes that a spilled transaction buffers before it writes.

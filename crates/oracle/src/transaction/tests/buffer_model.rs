@@ -114,7 +114,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Fate {
+enum ModelUndoState {
     Stands,
     Downgraded,
     Gone,
@@ -123,7 +123,7 @@ enum Fate {
 /// The model's state of one transaction.
 #[derive(Default)]
 struct Model {
-    changes: Vec<(Change, Fate)>,
+    changes: Vec<(Change, ModelUndoState)>,
     unmatched: u64,
     /// ROWID of the newest change, if the last event downgraded it.
     downgraded: Option<Box<str>>,
@@ -139,7 +139,9 @@ impl Model {
     }
 
     fn newest(&self, is_meant: impl Fn(&Change) -> bool) -> Option<usize> {
-        self.changes.iter().rposition(|(change, fate)| *fate == Fate::Stands && is_meant(change))
+        self.changes
+            .iter()
+            .rposition(|(change, fate)| *fate == ModelUndoState::Stands && is_meant(change))
     }
 
     fn undo(&mut self, undo: &Undo) {
@@ -156,14 +158,15 @@ impl Model {
                 | (Verb::Insert, Verb::Delete)
                 | (Verb::Update, Verb::Update) => {
                     let is_locator = change.image == Image::Locator;
-                    *fate = if is_locator { Fate::Downgraded } else { Fate::Gone };
+                    *fate =
+                        if is_locator { ModelUndoState::Downgraded } else { ModelUndoState::Gone };
                     if is_locator && newest == Some(meant) {
                         self.downgraded = Some(undo.row_id.clone());
                     }
                     return;
                 }
                 (Verb::Update, _) => break,
-                _ => *fate = Fate::Gone,
+                _ => *fate = ModelUndoState::Gone,
             }
         }
         self.unmatched += 1;
@@ -186,7 +189,7 @@ impl Model {
             for frame in &self.all {
                 match frame {
                     Frame::Change(change) => {
-                        let is_downgraded = self.changes[number].1 == Fate::Downgraded;
+                        let is_downgraded = self.changes[number].1 == ModelUndoState::Downgraded;
                         let is_event = change.verb != Verb::Update || is_downgraded;
                         if *change.row_id == *row && is_event {
                             history.push((change.verb, number));
@@ -195,7 +198,7 @@ impl Model {
                     }
                     Frame::Undo(undo) if *undo.row_id == *row => {
                         for number in undone(&mut history, undo.verb) {
-                            self.changes[number].1 = Fate::Gone;
+                            self.changes[number].1 = ModelUndoState::Gone;
                         }
                     }
                     Frame::Undo(_) => {}
@@ -205,11 +208,11 @@ impl Model {
     }
 
     fn surviving(&self) -> Vec<Change> {
-        let standing = self.changes.iter().filter(|(_, fate)| *fate != Fate::Gone);
+        let standing = self.changes.iter().filter(|(_, fate)| *fate != ModelUndoState::Gone);
         let mut surviving = Vec::new();
         for (change, fate) in standing {
             let mut change = change.clone();
-            if *fate == Fate::Downgraded {
+            if *fate == ModelUndoState::Downgraded {
                 change.lobs.iter_mut().for_each(|lob| lob.value = LobValue::Unavailable);
             }
             surviving.push(change);
@@ -217,7 +220,7 @@ impl Model {
         surviving
     }
 
-    fn count(&self, wanted: Fate) -> u64 {
+    fn count(&self, wanted: ModelUndoState) -> u64 {
         self.changes.iter().filter(|(_, fate)| *fate == wanted).count() as u64
     }
 }
@@ -290,7 +293,7 @@ impl Compared {
         let model = self.models.entry(transaction).or_default();
         model.downgraded = None;
         model.note(Frame::Change(change.clone()));
-        model.changes.push((change, Fate::Stands));
+        model.changes.push((change, ModelUndoState::Stands));
     }
 
     fn undo(&mut self, transaction: u8, undo: Undo) {
@@ -364,8 +367,8 @@ impl Compared {
 
     fn end(&mut self, transaction: u8) {
         if let Some(model) = self.models.remove(&transaction) {
-            self.counts.removed += model.count(Fate::Gone);
-            self.counts.downgraded += model.count(Fate::Downgraded);
+            self.counts.removed += model.count(ModelUndoState::Gone);
+            self.counts.downgraded += model.count(ModelUndoState::Downgraded);
             self.counts.unmatched += model.unmatched;
         }
     }

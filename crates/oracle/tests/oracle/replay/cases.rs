@@ -2,8 +2,8 @@
 
 use highwater_oracle_sim::{Definitions, Quirk, SimulationSettings};
 
-use crate::replay::judge;
-use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+use crate::replay::checker;
+use crate::replay::runs::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 
 /// The parameters of one regression history.
 struct Case<'a> {
@@ -37,7 +37,7 @@ fn holds(case: Case<'_>) {
         wire: None,
         journal,
     };
-    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+    assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
         wire: None,
         journal: Long::Above(2),
     };
-    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+    assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
 /// A restart from a position without a redo address used an unacknowledged chunk. That dropped the
@@ -274,7 +274,7 @@ fn chunks_after_a_position_without_an_address_are_mined_again() {
         wire: None,
         journal: Long::Above(1),
     };
-    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+    assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
 /// An excluded user's START must not decide about rows without a user: transaction IDs are reused.
@@ -319,5 +319,5 @@ fn an_excluded_user_hides_no_change_of_another() {
         wire: None,
         journal: Long::None,
     };
-    assert_eq!(judge::judge(&Run::of(&plan), &plan), Ok(()));
+    assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }

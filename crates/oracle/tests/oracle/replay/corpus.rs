@@ -11,8 +11,8 @@ use highwater_oracle::{
 };
 use highwater_oracle_sim::{Quirk, SimSession, Simulation, SimulationSettings};
 
-use crate::replay::judge::{self, value};
-use crate::replay::life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+use crate::replay::checker::{self, value};
+use crate::replay::runs::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 use crate::replay::watch::{Watch, sparing};
 
 /// Checks 40 histories with these quirks. Each has three stops, at which only part of the records
@@ -36,7 +36,7 @@ fn hold(quirks: &[Quirk], delivery: Delivery) {
             journal: Long::None,
         };
         let run = Run::of(&plan);
-        assert_eq!((judge::judge(&run, &plan), run.failure), (Ok(()), None), "seed {seed}");
+        assert_eq!((checker::judge(&run, &plan), run.failure), (Ok(()), None), "seed {seed}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Manual edits of a stored offset, and the expected delivery after each.
 
-use highwater_connector::{OffsetChange, OffsetVerdict, SourceOffset};
+use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 use highwater_oracle::Scn;
 use highwater_oracle::mining::MiningSettings;
 use highwater_oracle::position::{Available, judge};
@@ -73,7 +73,7 @@ impl Edit {
         let change = OffsetChange { current: Some(current), wanted: Some(wanted), allow_skip };
         let mining = MiningSettings { is_rac_enabled: true, ..MiningSettings::default() };
         match judge(&change, &Available::ask(&mut simulation.session(), &mining).unwrap()) {
-            OffsetVerdict::Accepted(offset) => offset.unwrap(),
+            OffsetDecision::Accepted(offset) => offset.unwrap(),
             refused => panic!("{refused:?} of {change:?}"),
         }
     }

@@ -9,15 +9,15 @@ use highwater_oracle::{Code, TableName};
 use highwater_oracle_sim::{PastRow, Quirk, RowImage, Simulation, SimulationSettings};
 use serde_json::{Map, Value};
 
-use crate::replay::judge::{self, is_same, is_unknown, value};
-use crate::replay::life::{Delivery, Plan, Reads, Run};
+use crate::replay::checker::{self, is_same, is_unknown, value};
+use crate::replay::runs::{Delivery, Plan, Reads, Run};
 
 /// Checks a run that includes a snapshot. The error describes the violation.
 pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
-    judge::repeats(run)?;
+    checker::repeats(run)?;
     if let Some(failure) = &run.failure {
         // The first start is so early here that it may precede the first redo dictionary.
-        let may = judge::may_stop(failure, run, plan)
+        let may = checker::may_stop(failure, run, plan)
             || (has_ddl(plan) && failure.code == Code::DictionaryUnavailable);
         return if may { Ok(()) } else { Err(format!("the engine failed: {failure}")) };
     }
@@ -33,8 +33,9 @@ pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
     // rows (rule P5), and a plain Kafka client.
     let mut seen = HashSet::new();
     let is_of_snapshot = |record: &SourceRecord| value(record)["source"]["commit_scn"].is_null();
-    let once =
-        all.iter().filter(|record| is_of_snapshot(record) || seen.insert(judge::identity(record)));
+    let once = all
+        .iter()
+        .filter(|record| is_of_snapshot(record) || seen.insert(checker::identity(record)));
     Replica::of(once.copied(), run, plan)
         .compare(run, plan)
         .map_err(|it| format!("without repeats: {it}"))?;
@@ -84,7 +85,7 @@ fn table_of(came: &Value) -> TableName {
 
 /// A row in the consumer's replica.
 #[derive(Default, Debug)]
-struct Kept {
+struct ReplicaRow {
     cells: Map<String, Value>,
     /// True if the row got its key through a key change, which does not carry all columns.
     has_moved: bool,
@@ -92,7 +93,7 @@ struct Kept {
 
 /// The consumer's replica of the tables, with rows by key.
 #[derive(Default)]
-struct Replica(BTreeMap<TableName, BTreeMap<Vec<String>, Kept>>);
+struct Replica(BTreeMap<TableName, BTreeMap<Vec<String>, ReplicaRow>>);
 
 impl Replica {
     fn of<'a>(records: impl Iterator<Item = &'a SourceRecord>, run: &Run, plan: &Plan) -> Self {
@@ -152,7 +153,7 @@ impl Replica {
 }
 
 fn apply(
-    rows: &mut BTreeMap<Vec<String>, Kept>,
+    rows: &mut BTreeMap<Vec<String>, ReplicaRow>,
     came: &Value,
     unchanged: &[String],
     key: impl Fn(&Value) -> Vec<String>,

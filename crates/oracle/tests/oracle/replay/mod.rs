@@ -3,15 +3,15 @@
 //! records are repeated.
 
 mod cases;
+mod checker;
 pub(crate) mod corpus;
 mod edit;
+mod failures;
 mod joined;
-mod judge;
-mod life;
 mod real_servers;
+mod runs;
 mod settings;
 mod snapshots;
-mod troubles;
 mod watch;
 mod wire;
 
@@ -23,7 +23,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestRunner};
 
 use edit::{Edit, Intent};
-use life::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
+use runs::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 
 /// Returns the number of histories to run.
 fn cases() -> u32 {
@@ -187,7 +187,7 @@ impl Trial {
 }
 
 fn judged(run: &Run, plan: &Plan) -> Result<(), String> {
-    if plan.reads == Reads::Redo { judge::judge(run, plan) } else { joined::judge(run, plan) }
+    if plan.reads == Reads::Redo { checker::judge(run, plan) } else { joined::judge(run, plan) }
 }
 
 /// Runs `cases` histories from a strategy and asserts that all pass.

@@ -16,7 +16,7 @@ use highwater_oracle_sim::{Dml, Piece, Script};
 use serde_json::{Value, json};
 
 use crate::replay::corpus::Watched;
-use crate::replay::life::{Journal, descriptions, journal};
+use crate::replay::runs::{Journal, descriptions, journal};
 use crate::replay::settings::UNAVAILABLE;
 use crate::replay::watch::Watch;
 use crate::replay::wire::{Served, Wire};

@@ -21,7 +21,7 @@ use highwater_oracle::transaction::journal::JournalSettings;
 use highwater_oracle::transaction::lob_assembler::{LobMode, LobSettings};
 use highwater_oracle::transaction::orphans::{OrphanAction, OrphanSettings};
 
-use crate::replay::life::{Long, Reads};
+use crate::replay::runs::{Long, Reads};
 
 /// The placeholder for an unavailable LOB value.
 pub(crate) const UNAVAILABLE: &str = "__cdc_unavailable_value";

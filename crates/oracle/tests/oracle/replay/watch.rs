@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use highwater_connector::{Position, SourceOffset, SourceRecord};
 use highwater_oracle::engine::{Engine, EngineSettings, EngineStart, Stopped, Turn};
-use highwater_oracle::outlet::{Closed, Outlet};
+use highwater_oracle::outlet::{Closed, RecordOutput};
 use highwater_oracle::{Code, Session};
 use highwater_oracle_sim::{Definitions, Simulation, SimulationSettings};
 use serde_json::Value;
 
-use crate::replay::judge::value;
-use crate::replay::life::{Journal, Long};
+use crate::replay::checker::value;
+use crate::replay::runs::{Journal, Long};
 use crate::replay::settings;
 
 /// Returns settings for a database whose DDL must never stop the engine.
@@ -22,9 +22,9 @@ pub(crate) fn sparing(seed: u64) -> SimulationSettings {
 
 /// An engine, its simulated database and the records that it has emitted.
 pub(crate) struct Watch {
-    pub(crate) engine: Engine<Kept>,
+    pub(crate) engine: Engine<RecordCollector>,
     simulation: Simulation,
-    kept: Kept,
+    kept: RecordCollector,
     _spill: tempfile::TempDir,
 }
 
@@ -57,7 +57,7 @@ impl Watch {
         (start, journal): (EngineStart, Journal),
         change: impl FnOnce(&mut EngineSettings),
     ) -> Result<Self, Code> {
-        let (spill, kept) = (tempfile::tempdir().unwrap(), Kept::default());
+        let (spill, kept) = (tempfile::tempdir().unwrap(), RecordCollector::default());
         let mut settings = settings::engine(spill.path(), 1, Long::None);
         change(&mut settings);
         let engine =
@@ -116,9 +116,9 @@ fn code(stopped: Stopped) -> Code {
 
 /// An outlet that collects all records and never reports a stored offset.
 #[derive(Clone, Default)]
-pub(crate) struct Kept(Arc<Mutex<Vec<SourceRecord>>>);
+pub(crate) struct RecordCollector(Arc<Mutex<Vec<SourceRecord>>>);
 
-impl Outlet for Kept {
+impl RecordOutput for RecordCollector {
     fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed> {
         self.0.lock().unwrap().append(records);
         Ok(())

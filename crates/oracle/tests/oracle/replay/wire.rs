@@ -7,12 +7,12 @@ use highwater_oracle::engine::Stopped;
 use highwater_oracle::mining::MiningError;
 use highwater_oracle::settings::{Settings, definition};
 use highwater_oracle::{OracleError, Session, Sessions as _};
-use highwater_oracle_double::{Double, Fault, Instance, Listening, Profile};
+use highwater_oracle_double::{Double, Fault, Instance, ListenerConfig, Profile};
 use highwater_oracle_driver::Driver;
 use highwater_oracle_sim::{Simulation, SimulationSettings};
 use proptest::prelude::*;
 
-use crate::replay::life::{Delivery, Long, Plan, Reads, Run};
+use crate::replay::runs::{Delivery, Long, Plan, Reads, Run};
 
 /// The faults that the engine must survive at any response.
 const FAULTS: [Fault; 4] = [Fault::Cut, Fault::CutInside, Fault::Corrupt, Fault::Refuse(1089)];
@@ -62,8 +62,11 @@ pub(crate) struct Served {
 
 impl Served {
     pub(crate) fn new(simulation: &Simulation, wire: &Wire) -> Self {
-        let listening =
-            Listening { profile: wire.profile, largest_packet: 8_192, ..Listening::default() };
+        let listening = ListenerConfig {
+            profile: wire.profile,
+            largest_packet: 8_192,
+            ..ListenerConfig::default()
+        };
         let double = Double::start(listening, Arc::new(Instance::new(simulation.clone()))).unwrap();
         wire.faults.iter().for_each(|(at, fault)| double.plan(*at, *fault));
         let keys = [

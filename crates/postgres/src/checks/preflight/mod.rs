@@ -41,7 +41,7 @@ pub(crate) struct Capacity {
 
 /// The server's WAL senders.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Room {
+pub(crate) struct WalSenders {
     /// `max_wal_senders`.
     pub(crate) senders: i64,
     /// The number of WAL senders in use.

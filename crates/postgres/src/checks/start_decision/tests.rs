@@ -11,7 +11,10 @@ fn server() -> Server {
         timeline: 3,
         wal_end: Lsn(1_000),
         database: "shop".to_owned(),
-        history: vec![Switch { timeline: 1, at: Lsn(300) }, Switch { timeline: 2, at: Lsn(600) }],
+        history: vec![
+            TimelineSwitch { timeline: 1, at: Lsn(300) },
+            TimelineSwitch { timeline: 2, at: Lsn(600) },
+        ],
     }
 }
 
@@ -44,7 +47,7 @@ fn with(
     adopt: Adopt,
 ) -> Result<Action, &'static str> {
     let server = server();
-    decide(&Situation { slot_name: NAME, stored, slot, server: &server, adopt })
+    decide(&StartInputs { slot_name: NAME, stored, slot, server: &server, adopt })
         .map_err(|refusal| refusal.code)
 }
 
@@ -192,7 +195,7 @@ fn a_position_below_confirmed_flush_is_refused_with_both_numbers() {
     assert_eq!(resumed(&stored(State::Streaming, 799)), Err(code::BEHIND));
     let server = server();
     let position = stored(State::Streaming, 799);
-    let situation = Situation {
+    let situation = StartInputs {
         slot_name: NAME,
         stored: Some(&position),
         slot: Some(&slot()),

@@ -91,7 +91,7 @@ async fn an_untranslatable_byte_stops_and_the_remedy_gets_past_it() {
     let lsn = error.remedy.split("lsn=").nth(1).unwrap().split(' ').next().unwrap();
     let mut offset = rig.stored.last().unwrap();
     offset.set("lsn", lsn);
-    let highwater_connector::OffsetVerdict::Accepted(Some(offset)) =
+    let highwater_connector::OffsetDecision::Accepted(Some(offset)) =
         rig.edit(&offset.to_string(), true).await
     else {
         panic!()

@@ -11,9 +11,9 @@ fn properties(name: &str, version: u8) -> Properties {
         .into()
 }
 
-fn wants(name: &str, version: u8) -> Found {
+fn wants(name: &str, version: u8) -> FileState {
     let (properties, target) = (properties(name, version), TargetState::Started);
-    Found::Read(Ok(Declaration {
+    FileState::Read(Ok(Declaration {
         ambiguities: Vec::new(),
         name: name.to_owned(),
         properties,
@@ -21,10 +21,10 @@ fn wants(name: &str, version: u8) -> Found {
     }))
 }
 
-fn look(files: &[(&str, Found)]) -> Look {
+fn look(files: &[(&str, FileState)]) -> FolderScan {
     let entry =
-        |(name, found): &(&str, Found)| ((*name).to_owned(), (Stamp::default(), found.clone()));
-    Look { files: files.iter().map(entry).collect() }
+        |(name, found): &(&str, FileState)| ((*name).to_owned(), (Stamp::default(), found.clone()));
+    FolderScan { files: files.iter().map(entry).collect() }
 }
 
 /// Applies the changes to `state`, as a worker would.
@@ -67,7 +67,7 @@ fn made_by_hand(name: &str) -> ConfigState {
 }
 
 /// Applies the changes that follow from each scan, in order.
-fn follow(state: &mut ConfigState, looks: &[Look]) {
+fn follow(state: &mut ConfigState, looks: &[FolderScan]) {
     let mut before = None;
     for look in looks {
         let changes = changes(state, before, look);
@@ -130,7 +130,7 @@ fn connector_created_elsewhere_is_updated_but_not_deleted() {
 fn invalid_file_keeps_its_connector() {
     let mut state = ConfigState::default();
     follow(&mut state, &[look(&[("a", wants("a", 1)), ("b", wants("b", 1))])]);
-    let bad = look(&[("a", Found::Read(Err("odd".to_owned()))), ("b", Found::Unsettled)]);
+    let bad = look(&[("a", FileState::Read(Err("odd".to_owned()))), ("b", FileState::Unsettled)]);
     follow(&mut state, &[bad.clone(), bad.clone(), bad]);
     assert_eq!(versions(&state), [("a", "1"), ("b", "1")]);
     // Two files that define the same connector are both invalid, so the connector is unchanged.
@@ -161,14 +161,14 @@ fn mark_without_a_connector_is_recovered_after_a_crash() {
     assert_eq!((state.mark("a"), versions(&state)), (None, vec![("b", "1")]));
 }
 
-fn any_look() -> impl Strategy<Value = Look> {
+fn any_look() -> impl Strategy<Value = FolderScan> {
     let found = prop_oneof![
         4 => (0..3_u8, 0..3_u8).prop_map(|(name, version)| wants(&format!("c{name}"), version)),
-        1 => Just(Found::Unsettled),
-        1 => Just(Found::Read(Err("odd".to_owned()))),
+        1 => Just(FileState::Unsettled),
+        1 => Just(FileState::Read(Err("odd".to_owned()))),
     ];
     let files = prop::collection::btree_map("f[0-3]", found, 0..4);
-    files.prop_map(|files| Look {
+    files.prop_map(|files| FolderScan {
         files: files.into_iter().map(|(name, found)| (name, (Stamp::default(), found))).collect(),
     })
 }

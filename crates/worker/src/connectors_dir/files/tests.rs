@@ -28,11 +28,11 @@ fn age(path: &Path, seconds: u64) {
     File::options().append(true).open(path).unwrap().set_modified(then).unwrap();
 }
 
-fn look(dir: &TempDir) -> Look {
-    Look::at(dir.path(), &Look::default()).unwrap()
+fn look(dir: &TempDir) -> FolderScan {
+    FolderScan::at(dir.path(), &FolderScan::default()).unwrap()
 }
 
-fn found(look: &Look, file: &str) -> Found {
+fn found(look: &FolderScan, file: &str) -> FileState {
     look.files[file].1.clone()
 }
 
@@ -40,12 +40,12 @@ fn found(look: &Look, file: &str) -> Found {
 fn hidden_files_and_other_extensions_are_ignored() {
     let names = [".hidden.json", "a.json~", ".a.json.swp", "a.txt", "README", ".json", "a.JSON"];
     let dir = folder(&names.map(|name| (name, FULL)));
-    assert_eq!(look(&dir), Look::default());
+    assert_eq!(look(&dir), FolderScan::default());
     // A mounted volume has links to files elsewhere.
     let remote = folder(&[("a.json", FULL)]);
     symlink(remote.path().join("a.json"), dir.path().join("a.json")).unwrap();
-    assert!(matches!(found(&look(&dir), "a.json"), Found::Read(Ok(_))));
-    assert!(Look::at(&dir.path().join("none"), &Look::default()).is_err());
+    assert!(matches!(found(&look(&dir), "a.json"), FileState::Read(Ok(_))));
+    assert!(FolderScan::at(&dir.path().join("none"), &FolderScan::default()).is_err());
 }
 
 #[test]
@@ -69,22 +69,22 @@ fn file_being_written_is_read_once_it_stops_changing() {
     // A half-written properties file parses as a complete one.
     fs::write(&path, "connector.class=Fake\n").unwrap();
     let first = look(&dir);
-    assert_eq!(found(&first, "a.properties"), Found::Unsettled);
+    assert_eq!(found(&first, "a.properties"), FileState::Unsettled);
     fs::write(&path, "connector.class=Fake\ntasks.max=2\n").unwrap();
-    let second = Look::at(dir.path(), &first).unwrap();
-    assert_eq!(found(&second, "a.properties"), Found::Unsettled);
-    let third = Look::at(dir.path(), &second).unwrap();
-    let Found::Read(Ok(read)) = found(&third, "a.properties") else { panic!("{third:?}") };
+    let second = FolderScan::at(dir.path(), &first).unwrap();
+    assert_eq!(found(&second, "a.properties"), FileState::Unsettled);
+    let third = FolderScan::at(dir.path(), &second).unwrap();
+    let FileState::Read(Ok(read)) = found(&third, "a.properties") else { panic!("{third:?}") };
     assert_eq!(read.properties["tasks.max"], "2");
     // An old file is read immediately. A file dated in the future is read when two scans agree.
     age(&path, 60);
-    assert_eq!(found(&look(&dir), "a.properties"), Found::Read(Ok(read.clone())));
+    assert_eq!(found(&look(&dir), "a.properties"), FileState::Read(Ok(read.clone())));
     let then = SystemTime::now() + Duration::from_secs(3600);
     File::options().append(true).open(&path).unwrap().set_modified(then).unwrap();
     let first = look(&dir);
-    assert_eq!(found(&first, "a.properties"), Found::Unsettled);
-    let second = Look::at(dir.path(), &first).unwrap();
-    assert_eq!(found(&second, "a.properties"), Found::Read(Ok(read)));
+    assert_eq!(found(&first, "a.properties"), FileState::Unsettled);
+    let second = FolderScan::at(dir.path(), &first).unwrap();
+    assert_eq!(found(&second, "a.properties"), FileState::Read(Ok(read)));
 }
 
 #[test]

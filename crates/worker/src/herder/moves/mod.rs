@@ -16,7 +16,7 @@ use highwater_connector::{MoveTarget, SourcePartition};
 use highwater_kafka::OutgoingRecord;
 use serde_json::{Value, json};
 
-use super::{Herder, Refusal, Terms, Wanted};
+use super::{Herder, OffsetChangeOptions, Refusal, Wanted};
 use crate::storage::{Move, PartitionMove, TargetState};
 use description::{Describer, Direction, label};
 use proposal::{Proposal, digest};
@@ -39,7 +39,7 @@ pub(crate) struct Approval {
     pub(crate) allow_skip: Option<String>,
     /// Whether the connector runs afterwards.
     pub(crate) resume: bool,
-    pub(crate) terms: Terms,
+    pub(crate) terms: OffsetChangeOptions,
 }
 
 impl Herder {
@@ -127,7 +127,7 @@ impl Herder {
         &self,
         name: &str,
         changes: Vec<PartitionMove>,
-        terms: &Terms,
+        terms: &OffsetChangeOptions,
     ) -> Result<Vec<OutgoingRecord>, Refusal> {
         if changes.is_empty() {
             return Ok(Vec::new());
@@ -193,7 +193,8 @@ impl Herder {
         }
         let proposal = self.propose(name, request).await?;
         approve(name, &proposal, approval)?;
-        let terms = Terms { summary: Some(proposal.summary()), ..approval.terms.clone() };
+        let terms =
+            OffsetChangeOptions { summary: Some(proposal.summary()), ..approval.terms.clone() };
         let changes = proposal.consequences.changes.clone();
         if let Some(pipeline) = plan.sink() {
             let wanted = |it: PartitionMove| Wanted { partition: it.partition, offset: it.after };

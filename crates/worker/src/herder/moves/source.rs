@@ -4,7 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use highwater_connector::{
-    MoveTarget, RecordCount, RedeliveryFilter, Repeats, Retry, Routing, Tail, TopicPartition,
+    MoveTarget, RecordCount, RedeliveryCount, RedeliveryFilter, Retry, Routing, Tail,
+    TopicPartition,
 };
 use highwater_kafka::KafkaError;
 
@@ -82,8 +83,8 @@ impl Herder {
         };
         all.effects.extend(plan.effects.iter().map(|it| pipeline.redactor.text(it).to_string()));
         match plan.again {
-            Repeats::Counted(count) => all.again.push(count),
-            Repeats::InLog(filter) => {
+            RedeliveryCount::Counted(count) => all.again.push(count),
+            RedeliveryCount::InLog(filter) => {
                 let offsets = plan.offset.as_ref().zip(current);
                 let order =
                     offsets.and_then(|(to, from)| pipeline.connector.compare_offsets(to, from));

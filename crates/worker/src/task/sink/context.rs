@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
-use crate::config::{ErrorTolerance, Stage, Verdict, or_tolerated};
+use crate::config::{ErrorTolerance, Stage, ToleranceDecision, or_tolerated};
 use crate::storage::{Cluster, log_error};
 use crate::task::dead_letters::{Cause, DeadLetters};
 use crate::task::schema_topic::table_descriptions;
@@ -162,8 +162,10 @@ impl SinkContext for WorkerSinkContext {
         error: ConnectorError,
     ) -> Result<(), ConnectorError> {
         match self.tolerance.judge_report() {
-            Verdict::Skip => self.skip(&record.original, Stage::TaskPut, self.class, &error).await,
-            Verdict::Again(_) | Verdict::Stop => {
+            ToleranceDecision::Skip => {
+                self.skip(&record.original, Stage::TaskPut, self.class, &error).await
+            }
+            ToleranceDecision::Again(_) | ToleranceDecision::Stop => {
                 self.meter.record_failures.one();
                 Err(or_tolerated(error))
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_connector::{
-    ConnectorError, LogRecord, Retry, SinkRecord, SinkTrouble, TopicPartition,
+    ConnectorError, LogRecord, Retry, SinkFailure, SinkRecord, TopicPartition,
 };
 use highwater_kafka::ReadRecord;
 use highwater_net::Backoff;
@@ -14,7 +14,7 @@ use super::batch::SinkBatch;
 use super::poll_loop::RunningSink;
 use super::progress::waiting_since;
 use super::unconfirmed::{Amount, Span};
-use crate::config::{Stage, Verdict, or_tolerated};
+use crate::config::{Stage, ToleranceDecision, or_tolerated};
 use crate::plan::Failure;
 
 /// Delays before a full sink is offered the remaining records again.
@@ -123,15 +123,15 @@ impl RunningSink {
         match self.context.tolerance.judge(stage, &error, attempt, failing_for, rand::random()) {
             // Deliver the earlier records first, so that the committed offset points at the failing
             // record.
-            Verdict::Stop if !is_first => Ok(false),
-            Verdict::Again(pause) => {
+            ToleranceDecision::Stop if !is_first => Ok(false),
+            ToleranceDecision::Again(pause) => {
                 self.context.meter.retries.one();
                 tracing::warn!(%error, attempt, "a record cannot be read yet");
                 self.batch.wait(pause);
                 self.trouble = Some(format!("Retrying a record: {}", error.what));
                 Ok(false)
             }
-            Verdict::Skip => {
+            ToleranceDecision::Skip => {
                 if let Some(record) = self.batch.raw().front() {
                     self.context.skip(record, stage, &class, &error).await?;
                     self.task.skipped(record);
@@ -140,7 +140,7 @@ impl RunningSink {
                 self.batch.goes_on();
                 Ok(true)
             }
-            Verdict::Stop => {
+            ToleranceDecision::Stop => {
                 self.context.meter.record_failures.one();
                 Err(or_tolerated(error))
             }
@@ -189,7 +189,7 @@ impl RunningSink {
         let attempt = if count == 0 { self.batch.refused().0 } else { 1 };
         self.batch.wait(FULL_BACKOFF.delay_at(attempt));
         self.trouble = (count == 0).then(|| match self.task.trouble() {
-            Some(SinkTrouble::Stalled(cause)) => takes_nothing(&cause.what),
+            Some(SinkFailure::Stalled(cause)) => takes_nothing(&cause.what),
             _ => takes_nothing("the sink is full"),
         });
     }
@@ -198,14 +198,14 @@ impl RunningSink {
         let (attempt, failing_for) = self.batch.refused();
         let tolerance = &self.context.tolerance;
         match tolerance.judge(Stage::TaskPut, &error, attempt, failing_for, rand::random()) {
-            Verdict::Again(pause) => {
+            ToleranceDecision::Again(pause) => {
                 self.context.meter.retries.one();
                 tracing::warn!(%error, attempt, "retrying the same records with the sink");
                 self.batch.wait(pause);
                 self.trouble = Some(takes_nothing(&error.what));
                 Ok(())
             }
-            Verdict::Skip | Verdict::Stop => {
+            ToleranceDecision::Skip | ToleranceDecision::Stop => {
                 self.context.meter.record_failures.one();
                 Err(error)
             }

@@ -7,7 +7,7 @@ use highwater_connector::{SinkOffsets, TopicPartition};
 
 /// A task's progress in one partition.
 #[derive(Debug)]
-struct Account {
+struct PartitionProgress {
     /// The next offset that is not accepted. Each lower offset was accepted by the sink or has no
     /// record for it.
     accepted: i64,
@@ -22,7 +22,7 @@ struct Account {
     committed: Option<i64>,
 }
 
-impl Account {
+impl PartitionProgress {
     fn at(offset: i64) -> Self {
         let dying = BTreeSet::new();
         Self { accepted: offset, given: offset, durable: offset, dying, committed: None }
@@ -39,13 +39,14 @@ impl Account {
 /// Decides which offset is safe to commit in each partition of a sink task.
 #[derive(Debug, Default)]
 pub(crate) struct SinkOffsetTracker {
-    accounts: BTreeMap<TopicPartition, Account>,
+    accounts: BTreeMap<TopicPartition, PartitionProgress>,
 }
 
 impl SinkOffsetTracker {
     /// Starts tracking these partitions at these offsets.
     pub(crate) fn open(&mut self, offsets: &SinkOffsets) {
-        let account = |(at, offset): (&TopicPartition, &i64)| (at.clone(), Account::at(*offset));
+        let account =
+            |(at, offset): (&TopicPartition, &i64)| (at.clone(), PartitionProgress::at(*offset));
         self.accounts.extend(offsets.iter().map(account));
     }
 

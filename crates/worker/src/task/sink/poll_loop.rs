@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Retry, SinkContext, SinkOffsets, SinkTask, SinkTrouble,
+    ConnectorError, ErrorKind, Retry, SinkContext, SinkFailure, SinkOffsets, SinkTask,
     TopicPartition,
 };
 use highwater_kafka::{Awaited, Commit, Consumer, ErrorCode, KafkaError, Polled};
@@ -17,7 +17,7 @@ use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::progress::SkipCount;
 use super::unconfirmed::Unconfirmed;
-use crate::config::{Stage, Verdict};
+use crate::config::{Stage, ToleranceDecision};
 use crate::plan::ConversionChain;
 use crate::status::Status;
 use crate::storage::{UsedTopics, log_error};
@@ -129,11 +129,11 @@ impl RunningSink {
     fn failure(&mut self) -> Option<ConnectorError> {
         let since = self.stalled_since.take();
         let error = match self.task.trouble()? {
-            SinkTrouble::Failed(error) => return Some(error),
-            SinkTrouble::Stalled(error) => error,
+            SinkFailure::Failed(error) => return Some(error),
+            SinkFailure::Stalled(error) => error,
         };
         let stalled_for = self.stalled_since.insert(since.unwrap_or_else(Instant::now)).elapsed();
-        if let Verdict::Again(_) =
+        if let ToleranceDecision::Again(_) =
             self.context.tolerance.judge(Stage::TaskPut, &error, 1, stalled_for, 0.0)
         {
             return None;

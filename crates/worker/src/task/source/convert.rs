@@ -8,7 +8,7 @@ use highwater_kafka::OutgoingRecord;
 use highwater_transforms::Record;
 use tokio::time::Instant;
 
-use crate::config::{ErrorTolerance, Verdict, or_tolerated};
+use crate::config::{ErrorTolerance, ToleranceDecision, or_tolerated};
 use crate::plan::{ConversionChain, Failure};
 use crate::telemetry::TaskMetrics;
 
@@ -84,17 +84,17 @@ impl SourceConverter {
         let Failure { stage, error, .. } = failure.as_ref();
         let chance = rand::random();
         match self.tolerance.judge(*stage, error, attempts.count, since.elapsed(), chance) {
-            Verdict::Again(pause) => {
+            ToleranceDecision::Again(pause) => {
                 self.meter.retries.one();
                 Ok(Outcome::Again(pause, failure.error.what))
             }
-            Verdict::Skip => {
+            ToleranceDecision::Skip => {
                 self.log(&failure, topic);
                 self.meter.record_failures.one();
                 self.meter.skipped.one();
                 Ok(Outcome::LeaveOut)
             }
-            Verdict::Stop => {
+            ToleranceDecision::Stop => {
                 self.meter.record_failures.one();
                 Err(or_tolerated(failure.error))
             }

@@ -15,7 +15,7 @@ use super::offset_tracker::{Cover, OffsetTracker, Pending};
 use super::outgoing::{HeaderBuffers, Prepared, RecordLimit, size_of, too_large, without_key};
 use super::row_skipper::RowSkipper;
 use super::transaction_boundary::Boundaries;
-use crate::config::Sending;
+use crate::config::ProducerSettings;
 use crate::config::size_limits::MAX_RECORD_BYTES;
 use crate::status::StallDetector;
 use crate::storage::{log_error, offset_store};
@@ -47,7 +47,7 @@ pub(crate) struct RecordWriter {
     contract: Contract,
     tracker: OffsetTracker,
     slot: OffsetSlot,
-    sending: Sending,
+    sending: ProducerSettings,
     topics: TaskTopics,
     pub(super) headers: HeaderBuffers,
     /// Records acknowledged since the last `take_acknowledged`.
@@ -65,7 +65,7 @@ impl RecordWriter {
         contract: Contract,
         tail: Tail,
         slot: OffsetSlot,
-        sending: Sending,
+        sending: ProducerSettings,
         topics: TaskTopics,
     ) -> Self {
         let cover = match contract {

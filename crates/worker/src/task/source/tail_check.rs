@@ -9,7 +9,7 @@ const FETCH_BYTES: u32 = 64 << 10;
 
 /// The log's contents at the offset of a tail entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum TailLookup {
     /// The topic or partition does not exist.
     NoPartition,
     /// The record does not exist. The partition spans `start..end`.
@@ -30,7 +30,7 @@ pub(crate) enum Found {
 
 /// The result of checking one tail entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum TailCheck {
     /// The record exists and is the last in its partition.
     Last,
     /// Nothing contradicts the entry, but later records may exist.
@@ -40,25 +40,25 @@ pub(crate) enum Verdict {
 }
 
 /// Checks one entry. A record that retention or compaction removed passes.
-pub(crate) fn judge(entry: &TailEntry, found: &Found) -> Verdict {
+pub(crate) fn judge(entry: &TailEntry, found: &TailLookup) -> TailCheck {
     let TailEntry { topic, partition, offset, id } = entry;
     match found {
-        Found::NoPartition => Verdict::Behind(format!(
+        TailLookup::NoPartition => TailCheck::Behind(format!(
             "the stored offset relies on record {offset} of {topic}-{partition}, which no longer exists"
         )),
-        Found::NoRecord { end, .. } | Found::Record { end, .. } if end <= offset => {
-            Verdict::Behind(format!(
+        TailLookup::NoRecord { end, .. } | TailLookup::Record { end, .. } if end <= offset => {
+            TailCheck::Behind(format!(
                 "the stored offset relies on record {offset} of {topic}-{partition}, \
                  which ends at {end}"
             ))
         }
-        Found::NoRecord { .. } => Verdict::Passes,
-        Found::Record { id: other, .. } if other != id => Verdict::Behind(format!(
+        TailLookup::NoRecord { .. } => TailCheck::Passes,
+        TailLookup::Record { id: other, .. } if other != id => TailCheck::Behind(format!(
             "the stored offset relies on record {offset} of {topic}-{partition} being {id:?}, but that record \
              is {other:?}"
         )),
-        Found::Record { end, .. } if *end == offset + 1 => Verdict::Last,
-        Found::Record { .. } => Verdict::Passes,
+        TailLookup::Record { end, .. } if *end == offset + 1 => TailCheck::Last,
+        TailLookup::Record { .. } => TailCheck::Passes,
     }
 }
 
@@ -80,11 +80,11 @@ pub(crate) async fn check(
             .await
             .map_err(|error| crate::storage::clients::log_error(&error))?;
         match judge(entry, &found) {
-            Verdict::Last => {
+            TailCheck::Last => {
                 may_hold_more &= !matches!(routing, Routing::Trail(trail) if *trail == entry.topic);
             }
-            Verdict::Passes => {}
-            Verdict::Behind(what) => return Err(behind(connector, what)),
+            TailCheck::Passes => {}
+            TailCheck::Behind(what) => return Err(behind(connector, what)),
         }
     }
     Ok(may_hold_more)
@@ -101,15 +101,17 @@ fn behind(connector: &str, what: String) -> ConnectorError {
     .keeping("the stored offset; nothing was read from the source")
 }
 
-async fn look(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError> {
+async fn look(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
     match look_at(reader, entry).await {
-        Err(KafkaError::UnknownPartition { .. }) => Ok(Found::NoPartition),
-        Err(error) if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(Found::NoPartition),
+        Err(KafkaError::UnknownPartition { .. }) => Ok(TailLookup::NoPartition),
+        Err(error) if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
+            Ok(TailLookup::NoPartition)
+        }
         other => other,
     }
 }
 
-async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError> {
+async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<TailLookup, KafkaError> {
     let TailEntry { topic, partition, offset, .. } = entry;
     let start = reader.list_offset(topic, *partition, OffsetSpec::Earliest).await?;
     let start = start.map_or(0, |listed| listed.offset);
@@ -117,16 +119,16 @@ async fn look_at(reader: &Reader, entry: &TailEntry) -> Result<Found, KafkaError
     // back are not lost.
     let end = reader.fetch(topic, *partition, start, 1).await?.watermarks.high_watermark;
     if *offset < start || *offset >= end {
-        return Ok(Found::NoRecord { start, end });
+        return Ok(TailLookup::NoRecord { start, end });
     }
     match reader.fetch(topic, *partition, *offset, FETCH_BYTES).await {
         Ok(fetched) => Ok(fetched.records.first().filter(|first| first.offset == *offset).map_or(
-            Found::NoRecord { start, end },
-            |first| Found::Record { id: identity(first), end },
+            TailLookup::NoRecord { start, end },
+            |first| TailLookup::Record { id: identity(first), end },
         )),
         // Retention deleted the record between the two requests.
         Err(error) if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) => {
-            Ok(Found::NoRecord { start: *offset + 1, end })
+            Ok(TailLookup::NoRecord { start: *offset + 1, end })
         }
         Err(error) => Err(error),
     }
@@ -145,20 +147,21 @@ mod tests {
         TailEntry { topic: "shop".to_owned(), partition: 0, offset: 7, id: "g:p:1:0".to_owned() }
     }
 
-    fn record(id: &str, end: i64) -> Found {
-        Found::Record { id: id.to_owned(), end }
+    fn record(id: &str, end: i64) -> TailLookup {
+        TailLookup::Record { id: id.to_owned(), end }
     }
 
     #[test]
     fn matching_record_passes_and_shows_whether_it_is_the_last() {
-        assert_eq!(judge(&entry(), &record("g:p:1:0", 8)), Verdict::Last);
-        assert_eq!(judge(&entry(), &record("g:p:1:0", 9)), Verdict::Passes);
+        assert_eq!(judge(&entry(), &record("g:p:1:0", 8)), TailCheck::Last);
+        assert_eq!(judge(&entry(), &record("g:p:1:0", 9)), TailCheck::Passes);
     }
 
     #[test]
     fn log_ending_at_or_before_the_entry_fails_with_both_offsets() {
         for end in [0, 3, 7] {
-            let Verdict::Behind(what) = judge(&entry(), &Found::NoRecord { start: 0, end }) else {
+            let TailCheck::Behind(what) = judge(&entry(), &TailLookup::NoRecord { start: 0, end })
+            else {
                 panic!("end {end} passed");
             };
             assert!(what.contains("record 7 of shop-0") && what.contains(&format!("at {end}")));
@@ -167,21 +170,21 @@ mod tests {
 
     #[test]
     fn different_identity_fails_and_names_both() {
-        let Verdict::Behind(what) = judge(&entry(), &record("h:p:1:0", 8)) else {
+        let TailCheck::Behind(what) = judge(&entry(), &record("h:p:1:0", 8)) else {
             panic!("another identity passed");
         };
         assert!(what.contains("g:p:1:0") && what.contains("h:p:1:0"));
-        assert!(matches!(judge(&entry(), &record("", 8)), Verdict::Behind(_)));
+        assert!(matches!(judge(&entry(), &record("", 8)), TailCheck::Behind(_)));
     }
 
     #[test]
     fn missing_topic_fails() {
-        assert!(matches!(judge(&entry(), &Found::NoPartition), Verdict::Behind(_)));
+        assert!(matches!(judge(&entry(), &TailLookup::NoPartition), TailCheck::Behind(_)));
     }
 
     #[test]
     fn record_removed_by_retention_or_compaction_passes() {
-        assert_eq!(judge(&entry(), &Found::NoRecord { start: 9, end: 12 }), Verdict::Passes);
-        assert_eq!(judge(&entry(), &Found::NoRecord { start: 0, end: 12 }), Verdict::Passes);
+        assert_eq!(judge(&entry(), &TailLookup::NoRecord { start: 9, end: 12 }), TailCheck::Passes);
+        assert_eq!(judge(&entry(), &TailLookup::NoRecord { start: 0, end: 12 }), TailCheck::Passes);
     }
 }

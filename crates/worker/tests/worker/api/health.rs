@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::gate::Gate;
 use crate::support::source::{Server, lasting};
 
@@ -76,7 +76,7 @@ async fn unresponsive_log_makes_the_worker_unhealthy_until_it_responds() {
     life.api.get("/health").await.expect(200);
     let (go_on, stands) = std::sync::mpsc::channel::<()>();
     threads.spawn(async move { stands.recv() });
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     let health = async || {
         let answer = life.api.call(Method::GET, "/health", None).await;
         assert!(tokio::time::Instant::now() < deadline, "it stays {answer:?}");
@@ -108,7 +108,7 @@ async fn missing_log_is_reported_within_the_health_timeout() {
     let life = bench.life_of(hurried).await;
     life.api.get("/health").await.expect(200);
     drop(bench);
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let answer = tokio::time::timeout_at(deadline, life.api.call(Method::GET, "/health", None));
         let answer = answer.await.expect("the health check does not wait for the log");

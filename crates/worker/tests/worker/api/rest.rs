@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::support::bench::{Answer, Api, Bench, config};
 use crate::support::source::{CLASS, Server, lasting};
 
-async fn bench() -> (Bench, crate::support::bench::Life) {
+async fn bench() -> (Bench, crate::support::bench::TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     (bench, life)

@@ -1,20 +1,20 @@
 //! `GET|PATCH|DELETE /connectors/{name}/offsets` (KIP-875, rule P8).
 
-use highwater_connector::OffsetVerdict;
+use highwater_connector::OffsetDecision;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Answer, Bench, Life, PATIENCE, config};
-use crate::support::source::{Place, Server};
+use crate::support::bench::{Answer, Bench, TestWorker, WAIT_TIMEOUT, config};
+use crate::support::source::{EventPosition, Server};
 use crate::support::trail;
 
 const PATH: &str = "/connectors/a/offsets";
 
-async fn stopped() -> (Bench, Life) {
+async fn stopped() -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.api.put("/connectors/a/stop").await.expect(204);
     (bench, life)
 }
@@ -23,13 +23,13 @@ fn entry(offset: Value) -> Value {
     json!({ "offsets": [{ "partition": { "server": "shop" }, "offset": offset }] })
 }
 
-async fn patch(life: &Life, query: &str, body: Value) -> Answer {
+async fn patch(life: &TestWorker, query: &str, body: Value) -> Answer {
     life.api.call(Method::PATCH, &format!("{PATH}{query}"), Some(body)).await
 }
 
 /// Returns the stored offsets without the `highwater` member, and whether that member had a
 /// `last_change`.
-async fn stored(life: &Life) -> (Value, bool) {
+async fn stored(life: &TestWorker) -> (Value, bool) {
     let mut answer = life.api.get(PATH).await.expect(200);
     let entry = answer["offsets"][0].as_object_mut().unwrap();
     let ours = entry.remove("highwater");
@@ -96,7 +96,7 @@ async fn a_null_offset_resets_its_partition() {
 async fn offset_change_rejected_by_the_source_changes_nothing() {
     let (bench, life) = stopped().await;
     let before = life.api.get(PATH).await.expect(200);
-    bench.server.state().refusal = Some(OffsetVerdict::Refused {
+    bench.server.state().refusal = Some(OffsetDecision::Refused {
         what: "transaction 9 is not there yet".to_owned(),
         remedy: "wait for it".to_owned(),
     });
@@ -112,7 +112,7 @@ async fn offset_change_rejected_by_the_source_changes_nothing() {
     assert_eq!(asked.len(), 1);
     assert!(asked[0].allow_skip);
     assert_eq!(asked[0].current, Some(bench.server.end().offset()));
-    assert_eq!(asked[0].wanted, Some(Place { tx: 9, event: 0 }.offset()));
+    assert_eq!(asked[0].wanted, Some(EventPosition { tx: 9, event: 0 }.offset()));
     patch(&life, "", ahead).await.refusal(400);
     assert!(!bench.server.state().asked[1].allow_skip);
     life.worker.shutdown().await;
@@ -121,9 +121,9 @@ async fn offset_change_rejected_by_the_source_changes_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_may_complete_an_offset() {
     let (bench, life) = stopped().await;
-    let mut whole = Place { tx: 1, event: 0 }.offset();
+    let mut whole = EventPosition { tx: 1, event: 0 }.offset();
     whole.set("added", true);
-    bench.server.state().refusal = Some(OffsetVerdict::Accepted(Some(whole.clone())));
+    bench.server.state().refusal = Some(OffsetDecision::Accepted(Some(whole.clone())));
     patch(&life, "", entry(json!({ "tx": 1, "event": 0 }))).await.expect(200);
     assert_eq!(stored(&life).await, (entry(json!(whole)), true));
     // The response, including its `highwater` member, is a valid request body.

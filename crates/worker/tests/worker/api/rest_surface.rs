@@ -7,10 +7,10 @@ use highwater_worker::{LogLevel, Logger, Loggers, ROOT, TopicTracking};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Life, config};
+use crate::support::bench::{Bench, TestWorker, config};
 use crate::support::source::{CLASS, Server};
 
-async fn bench() -> (Bench, Life) {
+async fn bench() -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     (bench, life)
@@ -185,7 +185,7 @@ async fn log_levels_are_set_for_the_worker_and_the_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn active_topics_survive_a_restart_until_they_are_reset() {
     let (bench, life) = bench().await;
-    let topics = async |life: &Life| {
+    let topics = async |life: &TestWorker| {
         let topics = life.api.get("/connectors/a/topics").await.expect(200)["a"]["topics"].clone();
         serde_json::from_value::<Vec<String>>(topics).unwrap()
     };
@@ -209,8 +209,8 @@ async fn active_topics_survive_a_restart_until_they_are_reset() {
 }
 
 /// Waits until connector `a` has these active topics.
-async fn until_topics(life: &Life, wanted: Value) {
-    let deadline = tokio::time::Instant::now() + crate::support::bench::PATIENCE;
+async fn until_topics(life: &TestWorker, wanted: Value) {
+    let deadline = tokio::time::Instant::now() + crate::support::bench::WAIT_TIMEOUT;
     loop {
         let topics = life.api.get("/connectors/a/topics").await.expect(200)["a"]["topics"].clone();
         if topics == wanted {

@@ -9,7 +9,7 @@ use highwater_worker::SecretProviders;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::source::{Server, lasting, passing};
 use crate::support::trail;
 
@@ -40,14 +40,14 @@ impl Vault {
     }
 }
 
-async fn life(bench: &Bench, allowed: &Path) -> Life {
+async fn life(bench: &Bench, allowed: &Path) -> TestWorker {
     let mut config = bench.config();
     let paths = AllowedPaths::new("the.paths", [allowed.to_owned()]);
     config.secrets = SecretProviders::new(paths, "the.names", []);
     bench.life_of(config).await
 }
 
-async fn running(vault: &Vault) -> (Bench, Life) {
+async fn running(vault: &Vault) -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = life(&bench, vault.dir.path()).await;
     let mut config = config("shop");
@@ -175,7 +175,7 @@ async fn changed_reference_cannot_redirect_a_task_to_another_topic() {
     let life = life(&bench, vault.dir.path()).await;
     let prefix = vault.reference("prefix");
     life.api.create("a", config(&prefix)).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     fs::write(vault.file(), "prefix=hr\n").unwrap();
     life.api.call(Method::POST, "/connectors/a/tasks/0/restart", None).await.expect(204);
     let status = life.api.until_task("a", "FAILED").await;

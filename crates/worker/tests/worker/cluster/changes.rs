@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::support::bench::{Answer, Bench, Life, PATIENCE, config, written};
+use crate::support::bench::{Answer, Bench, TestWorker, WAIT_TIMEOUT, config, written};
 use crate::support::gate::Gate;
 use crate::support::source::Server;
 
@@ -63,7 +63,7 @@ fn waiting(trail: &str) -> Value {
 }
 
 /// Sends a request in the background.
-fn asked(life: &Life, method: Method, path: &'static str, body: Value) -> JoinHandle<Answer> {
+fn asked(life: &TestWorker, method: Method, path: &'static str, body: Value) -> JoinHandle<Answer> {
     let api = life.api.clone();
     tokio::spawn(async move { api.call(method, path, Some(body)).await })
 }
@@ -115,7 +115,7 @@ async fn hanging_plan_does_not_block_reading_the_config_topic() {
     bench.server.checks.reached().await;
     bench.write_configs(&written("b", &config("crm"))).await;
     let names = async || life.api.get("/connectors").await.expect(200);
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while names().await != json!(["a", "b"]) {
         assert!(tokio::time::Instant::now() < deadline, "it is not read");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::support::bench::{Bench, Life, PATIENCE, config, written};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config, written};
 use crate::support::clock::Clock;
 use crate::support::gate::Gate;
 use crate::support::group::Group;
@@ -55,8 +55,8 @@ impl Scene {
     }
 
     /// Starts a worker that leads its group and has no work yet.
-    async fn leader(&self, config: WorkerConfig) -> Life {
-        let (life, ()) = tokio::join!(Life::start(config, &self.bench.server), async {
+    async fn leader(&self, config: WorkerConfig) -> TestWorker {
+        let (life, ()) = tokio::join!(TestWorker::start(config, &self.bench.server), async {
             self.group.join().await.lead();
         });
         life
@@ -64,7 +64,7 @@ impl Scene {
 
     /// Starts a worker that ends up as a follower, running connector `a` with one task for each of
     /// `parts`.
-    async fn follower(&self, parts: &str) -> Life {
+    async fn follower(&self, parts: &str) -> TestWorker {
         let life = self.leader(self.config()).await;
         let tasks = parts.split(',').count();
         life.api.create("a", parted(parts)).await.expect(201);
@@ -84,7 +84,7 @@ impl Scene {
     async fn grows(&self, part: &str) {
         let before = self.end(part).await;
         self.bench.server.state().committed += 1;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while self.end(part).await == before {
             assert!(Instant::now() < deadline, "nothing of {part} is written");
             sleep(HEARTBEAT).await;
@@ -184,7 +184,7 @@ async fn worker_that_exceeds_the_rebalance_timeout_stops_writing() {
 async fn worker_rejected_after_the_start_timeout_rejoins() {
     let scene = Scene::start().await;
     let hurried = WorkerConfig { start_timeout: SESSION, ..scene.config() };
-    let (life, join) = tokio::join!(Life::start(hurried, &scene.bench.server), async {
+    let (life, join) = tokio::join!(TestWorker::start(hurried, &scene.bench.server), async {
         let join = scene.group.join().await;
         scene.clock.pass(SESSION).await;
         join

@@ -12,7 +12,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::support::bench::{Bench, Doomed, Life, PATIENCE, config};
+use crate::support::bench::{Bench, KillableWorker, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::source::{Server, lasting};
 
 /// The shortest session timeout that a broker allows.
@@ -37,9 +37,9 @@ fn sharing(bench: &Bench, listener: &TcpListener) -> WorkerConfig {
     config
 }
 
-async fn sharer(bench: &Bench) -> Life {
+async fn sharer(bench: &Bench) -> TestWorker {
     let listener = listener().await;
-    Life::start_on(sharing(bench, &listener), &bench.server, listener).await
+    TestWorker::start_on(sharing(bench, &listener), &bench.server, listener).await
 }
 
 fn parts(parts: &str, tasks: usize) -> Value {
@@ -75,7 +75,7 @@ fn workers(status: &Value) -> BTreeMap<u64, String> {
 }
 
 /// Waits until `tasks` tasks run on `number` workers.
-async fn spread(life: &Life, tasks: usize, number: usize) -> BTreeMap<u64, String> {
+async fn spread(life: &TestWorker, tasks: usize, number: usize) -> BTreeMap<u64, String> {
     let settled = |status: &Value| {
         let workers = workers(status);
         let mut names: Vec<_> = workers.values().collect();
@@ -136,7 +136,7 @@ async fn workers_share_tasks_and_any_of_them_answers() {
 }
 
 /// Returns the workers that this worker's doctor reports as unreachable.
-async fn unreached(life: &Life) -> Vec<String> {
+async fn unreached(life: &TestWorker) -> Vec<String> {
     let found: Vec<Finding> = life.worker.examine().await;
     let found = found.into_iter().filter(|finding| finding.code == "WORKER_UNREACHED");
     found.map(|finding| finding.subject).collect()
@@ -150,8 +150,8 @@ async fn doctor_reports_a_worker_with_a_wrong_advertised_url() {
     // A port on which nothing listens.
     let nowhere = listener().await.local_addr().unwrap();
     astray.sharing.as_mut().unwrap().url = format!("http://{nowhere}");
-    let two = Life::start_on(astray, &bench.server, at).await;
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let two = TestWorker::start_on(astray, &bench.server, at).await;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     let expected = format!("worker {}", two.api.url.trim_start_matches("http://"));
     while unreached(&one).await != [expected.as_str()] {
         assert!(tokio::time::Instant::now() < deadline, "it is not told");
@@ -168,7 +168,7 @@ async fn dead_workers_tasks_move_to_the_others() {
     let one = sharer(&bench).await;
     one.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
     let at = listener().await;
-    let doomed = Doomed::start_on(sharing(&bench, &at), &bench.server, at).await;
+    let doomed = KillableWorker::start_on(sharing(&bench, &at), &bench.server, at).await;
     let before = spread(&one, 4, 2).await;
     doomed.crash();
     let after = spread(&one, 4, 1).await;
@@ -234,14 +234,14 @@ async fn each_worker_reports_the_tasks_of_the_others() {
 async fn recreated_connector_inherits_only_the_offsets() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (one, two) = (sharer(&bench).await, sharer(&bench).await);
-    let offsets = async |life: &Life| {
+    let offsets = async |life: &TestWorker| {
         let offsets = life.api.get("/connectors/a/offsets").await.expect(200)["offsets"].clone();
         offsets.as_array().unwrap().len()
     };
     for (deletes, creates) in [(&one, &two), (&two, &one)] {
         creates.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
         spread(deletes, 4, 2).await;
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         while offsets(deletes).await < 4 {
             assert!(tokio::time::Instant::now() < deadline, "not all store what they have read");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -281,7 +281,7 @@ async fn exactly_once_tasks_on_two_workers_do_not_fence_each_other() {
         let at = listener().await;
         let mut config = sharing(&bench, &at);
         config.exactly_once = ExactlyOnceSupport::Enabled;
-        lives.push(Life::start_on(config, &bench.server, at).await);
+        lives.push(TestWorker::start_on(config, &bench.server, at).await);
     }
     lives[0].api.create("a", parts("x,y,z,u", 4)).await.expect(201);
     spread(&lives[1], 4, 2).await;
@@ -291,7 +291,7 @@ async fn exactly_once_tasks_on_two_workers_do_not_fence_each_other() {
         lives[1].api.call(Method::PUT, "/connectors/a/config", Some(changed)).await.expect(200);
         let tasks = parts_of.split(',').count();
         let fenced = Some(json!({ "task-count": tasks }));
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         while bench.newest("highwater.configs", "tasks-fencing-a").await != fenced {
             assert!(tokio::time::Instant::now() < deadline, "those before are not fenced");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -314,7 +314,7 @@ async fn preparing_worker_fences_for_an_enabled_worker() {
         let at = listener().await;
         let mut config = sharing(&bench, &at);
         config.exactly_once = support;
-        Life::start_on(config, &bench.server, at).await
+        TestWorker::start_on(config, &bench.server, at).await
     };
     let preparing = life(ExactlyOnceSupport::Preparing).await;
     preparing.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
@@ -338,13 +338,13 @@ async fn worker_cannot_join_a_group_of_another_protocol_type() {
             other.poll(Duration::from_millis(50)).await.unwrap();
         }
     };
-    tokio::time::timeout(PATIENCE, joined).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, joined).await.unwrap();
     let at = listener().await;
     let refused = Worker::start(sharing(&bench, &at), Vec::new()).await;
     let Err(WorkerError::GroupTaken { group, .. }) = refused else { panic!("it is let in") };
     assert_eq!(group, "highwater");
     other.leave().await;
-    let life = Life::start_on(sharing(&bench, &at), &bench.server, at).await;
+    let life = TestWorker::start_on(sharing(&bench, &at), &bench.server, at).await;
     life.api.create("a", config("shop")).await.expect(201);
     life.api.until_task("a", "RUNNING").await;
     life.worker.shutdown().await;

@@ -4,7 +4,7 @@ use highwater_connector::{CONNECTOR_NAME, Hold};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::source::{Server, lasting, passing};
 use crate::support::trail;
 
@@ -19,16 +19,16 @@ fn hold() -> Hold {
 }
 
 /// Waits until the status reports what the source retains.
-async fn held(life: &Life) -> Value {
+async fn held(life: &TestWorker) -> Value {
     let ours = |status: &Value| status["connector"]["highwater"].get("hold").cloned();
     ours(&life.api.until("a", |status| ours(status).is_some()).await).unwrap()
 }
 
-async fn running() -> (Bench, Life) {
+async fn running() -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     (bench, life)
 }
 

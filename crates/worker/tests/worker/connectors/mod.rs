@@ -1,7 +1,7 @@
 //! The life cycle of connectors and tasks, and the topics and source resources that they own.
 
 mod holds;
-mod lives;
+mod life_cycle;
 mod panics;
 mod several_tasks;
 mod side_topics;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use highwater_worker::Checks;
 use serde_json::json;
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::source::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -22,7 +22,7 @@ async fn panicking_task_is_reported_and_restarted_while_others_run() {
     assert_eq!(status["connector"]["state"], "RUNNING");
     life.api.create("b", config("crm")).await.expect(201);
     life.api.until_task("b", "RUNNING").await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     // Two panics cause two more starts, and the task runs briefly between them.
     let started = || bench.server.state().starts.len() >= before + 4;
     life.api.until("a", |status| started() && status["tasks"][0]["state"] == "RUNNING").await;

@@ -6,7 +6,7 @@ use highwater_kafka::{KafkaError, OutgoingRecord, ReadRecord, WriterSettings, at
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::source::{Server, lasting};
 
 /// Returns a configuration with one task for each of `parts`.
@@ -18,7 +18,7 @@ fn parts(parts: &str) -> Value {
     config
 }
 
-async fn running(parts_of: &str) -> (Bench, Life) {
+async fn running(parts_of: &str) -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(5, 7)).await;
     let life = bench.life().await;
     life.api.create("a", parts(parts_of)).await.expect(201);
@@ -26,7 +26,7 @@ async fn running(parts_of: &str) -> (Bench, Life) {
     (bench, life)
 }
 
-async fn all_in(life: &Life, state: &str) -> Value {
+async fn all_in(life: &TestWorker, state: &str) -> Value {
     let all = |status: &Value| {
         let tasks = status["tasks"].as_array().cloned().unwrap_or_default();
         !tasks.is_empty() && tasks.iter().all(|task| task["state"] == state)
@@ -89,7 +89,7 @@ async fn each_task_has_its_configuration_status_and_offsets() {
     assert_eq!(offsets(life.api.get("/connectors/a/offsets").await.expect(200)), 3);
     for part in ["x", "y", "z"] {
         let topic = format!("shop.{part}.t");
-        tokio::time::timeout(PATIENCE, async { while rows(&bench, &topic).await == 0 {} })
+        tokio::time::timeout(WAIT_TIMEOUT, async { while rows(&bench, &topic).await == 0 {} })
             .await
             .unwrap();
     }
@@ -168,7 +168,7 @@ async fn tasks_are_added_and_removed_with_the_configuration() {
 
     life.api.call(Method::DELETE, "/connectors/a", None).await.expect(204);
     let gone = async || newest(&bench, "highwater.status").await.is_empty();
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     while !gone().await {
         assert!(tokio::time::Instant::now() < deadline);
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;

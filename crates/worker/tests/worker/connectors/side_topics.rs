@@ -3,7 +3,7 @@
 use highwater_connector::OwnRecord;
 use serde_json::json;
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::source::Server;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -14,7 +14,7 @@ async fn side_topics_get_their_retention_and_are_read_back_at_each_start() {
     config["audit"] = json!("shop.audit");
     let life = bench.life().await;
     life.api.create("shop", config).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     for (topic, policy) in [("shop.journal", "compact"), ("shop.audit", "delete")] {
         let made = bench.admin.topic_config(topic).await.unwrap();
@@ -26,7 +26,7 @@ async fn side_topics_get_their_retention_and_are_read_back_at_each_start() {
 
     bench.server.state().committed = 12;
     let life = bench.life().await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     let record = |offset: i64, key: &str, value: Option<&str>| OwnRecord {
         offset,
@@ -39,7 +39,7 @@ async fn side_topics_get_their_retention_and_are_read_back_at_each_start() {
 
     bench.server.state().committed = 15;
     let life = bench.life().await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     let read = bench.server.last_start().journal;
     let all = [record(0, "0", Some("began")), record(1, "0", None), record(2, "1", Some("began"))];

@@ -6,7 +6,7 @@ use highwater_kafka::{NewTopic, ReadRecord};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::source::Server;
 
 const TOPIC: &str = "shop.public.t";
@@ -39,7 +39,7 @@ async fn table_topic_is_created_as_configured_and_partitioned_by_key() {
         ("topic.creation.default.cleanup.policy", "compact"),
     ]);
     life.api.create("shop", config).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 
     assert_eq!(bench.admin.describe_topic(TOPIC).await.unwrap().unwrap().partitions, 3);
@@ -67,7 +67,7 @@ async fn topic_group_settings_apply_to_matching_topics() {
         ("topic.creation.public.segment.bytes", "1048576"),
     ]);
     life.api.create("shop", config).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 
     assert_eq!(bench.admin.describe_topic(TOPIC).await.unwrap().unwrap().partitions, 5);
@@ -113,6 +113,6 @@ async fn without_topic_creation_the_table_topic_must_exist() {
     bench.admin.create_durable_topic(&NewTopic::of_one(TOPIC)).await.unwrap();
     let restart = "/connectors/shop/restart?includeTasks=true";
     life.api.call(Method::POST, restart, None).await.expect(202);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 }

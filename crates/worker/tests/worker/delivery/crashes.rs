@@ -7,9 +7,9 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::gate::Gate;
-use crate::support::source::{Place, Server, events_before};
+use crate::support::source::{EventPosition, Server, events_before};
 use crate::support::trail::{self, Row};
 
 /// Returns the number of worker runs in one test. `HW_CASES` scales it (rule T2).
@@ -26,7 +26,7 @@ pub(crate) fn check(rows: &[Row], server: &Server) {
     assert_eq!(first, events_before(server.end()), "lost, or out of order");
 
     for (run, start) in server.state().starts.iter().enumerate() {
-        let origin = start.offset.as_ref().and_then(Place::of).unwrap_or_default();
+        let origin = start.offset.as_ref().and_then(EventPosition::of).unwrap_or_default();
         assert!(Some(origin) >= start.told, "run {run} forgot what the source was told");
         let sent: Vec<_> = rows.iter().filter(|row| row.run == run).map(|row| row.place).collect();
         let mut expected = origin;
@@ -55,11 +55,11 @@ async fn random_crashes_lose_nothing_and_resend_only_uncovered_records() {
         if life == 0 {
             doomed.api().create("a", config("shop")).await.expect(201);
         }
-        tokio::time::timeout(PATIENCE, polled).await.unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, polled).await.unwrap();
         doomed.crash();
     }
     let life = bench.life().await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 
     let rows = trail::rows(&bench.reader, "shop").await;
@@ -76,22 +76,22 @@ async fn crash_between_ack_and_offset_write_resends_uncovered_records() {
     settings.writers = writers;
     let doomed = bench.doomed(settings).await;
     doomed.api().create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     gate.close();
     bench.server.state().committed += 30;
-    tokio::time::timeout(PATIENCE, gate.reached()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, gate.reached()).await.unwrap();
     doomed.crash();
 
     let before = trail::rows(&bench.reader, "shop").await;
     let stored = trail::offset_rows(&bench.reader).await;
-    let stored = stored.last().and_then(|row| Place::of(row.offset.as_ref()?)).unwrap();
+    let stored = stored.last().and_then(|row| EventPosition::of(row.offset.as_ref()?)).unwrap();
     let uncovered: Vec<_> =
         before.iter().filter(|row| row.place >= stored).map(|row| row.id.clone()).collect();
     assert!(!uncovered.is_empty(), "the kill fell where nothing was at stake");
     assert!(bench.server.state().told.last() <= Some(&stored));
 
     let life = bench.life().await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     let rows = trail::rows(&bench.reader, "shop").await;
     check(&rows, &bench.server);
@@ -111,18 +111,18 @@ async fn clean_shutdown_stops_at_a_transaction_end_without_duplicates() {
         if life == 0 {
             running.api.create("a", config("shop")).await.expect(201);
         }
-        tokio::time::timeout(PATIENCE, polled).await.unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, polled).await.unwrap();
         running.worker.shutdown().await;
     }
     let running = bench.life().await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     running.worker.shutdown().await;
 
     let rows = trail::rows(&bench.reader, "shop").await;
     check(&rows, &bench.server);
     assert_eq!(rows.len(), events_before(bench.server.end()).len(), "something came twice");
     for start in bench.server.state().starts.iter().skip(1) {
-        let origin = start.offset.as_ref().and_then(Place::of).unwrap();
+        let origin = start.offset.as_ref().and_then(EventPosition::of).unwrap();
         assert_eq!(origin.event, 0, "it was ended inside transaction {}", origin.tx);
         assert_eq!(start.tables, 1, "the table description did not come back");
     }

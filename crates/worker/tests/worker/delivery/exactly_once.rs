@@ -12,8 +12,8 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Doomed, Life, PATIENCE, config};
-use crate::support::source::{Place, Server, events_before};
+use crate::support::bench::{Bench, KillableWorker, TestWorker, WAIT_TIMEOUT, config};
+use crate::support::source::{EventPosition, Server, events_before};
 use crate::support::trail::{self, Row};
 
 fn enabled(bootstrap: &str) -> WorkerConfig {
@@ -34,11 +34,11 @@ async fn settled(reader: &Reader) -> Vec<Row> {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, ended).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, ended).await.unwrap();
     trail::rows(reader, "shop").await
 }
 
-fn places(rows: &[Row]) -> Vec<Place> {
+fn places(rows: &[Row]) -> Vec<EventPosition> {
     rows.iter().map(|row| row.place).collect()
 }
 
@@ -56,18 +56,18 @@ async fn is_killed(bootstrap: &str, server: &Server, lives: u64, seed: u64) {
     for life in 0..lives {
         server.state().committed += 40;
         let polled = server.after_polled(random.random_range(1..90));
-        let doomed = Doomed::start(enabled(bootstrap), server).await;
+        let doomed = KillableWorker::start(enabled(bootstrap), server).await;
         let which = ["poll", "interval", "connector"].choose(&mut random).unwrap();
         let path = "/connectors/shop/config";
         let put = doomed.api().call(reqwest::Method::PUT, path, Some(boundary(which))).await;
         put.expect(if life == 0 { 201 } else { 200 });
-        tokio::time::timeout(PATIENCE, polled).await.unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, polled).await.unwrap();
         tokio::time::sleep(Duration::from_micros(random.random_range(0..20_000))).await;
         doomed.crash();
     }
-    let life = Life::start(enabled(bootstrap), server).await;
+    let life = TestWorker::start(enabled(bootstrap), server).await;
     // Each killed worker leaves a backlog, so the timeout grows with their number.
-    let patience = PATIENCE * u32::try_from(2 + lives / 5).unwrap();
+    let patience = WAIT_TIMEOUT * u32::try_from(2 + lives / 5).unwrap();
     tokio::time::timeout(patience, server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 }
@@ -75,7 +75,7 @@ async fn is_killed(bootstrap: &str, server: &Server, lives: u64, seed: u64) {
 fn check(rows: &[Row], server: &Server) {
     assert_eq!(places(rows), events_before(server.end()), "missing, twice, or out of order");
     for (run, start) in server.state().starts.iter().enumerate() {
-        let origin = start.offset.as_ref().and_then(Place::of).unwrap_or_default();
+        let origin = start.offset.as_ref().and_then(EventPosition::of).unwrap_or_default();
         assert!(Some(origin) >= start.told, "run {run} forgot what the source was told");
     }
 }
@@ -99,22 +99,22 @@ async fn on_apache_kafka_random_kills_cause_no_loss_and_no_duplicates() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_of_two_workers_with_the_same_ids_is_fenced_and_fails() {
     let bench = Bench::start(Server::new(5, 7)).await;
-    let older = Life::start(enabled(&bench.bootstrap), &bench.server).await;
+    let older = TestWorker::start(enabled(&bench.bootstrap), &bench.server).await;
     older.api.create("shop", boundary("poll")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
 
     let mut config = enabled(&bench.bootstrap);
     config.worker_id = "worker-2:8083".to_owned();
-    let newer = Life::start(config, &bench.server).await;
+    let newer = TestWorker::start(config, &bench.server).await;
     newer.api.until_task("shop", "RUNNING").await;
     bench.server.state().committed += 40;
     let fenced = older.api.until_task("shop", "FAILED").await;
     let error = &fenced["tasks"][0]["highwater"]["error"];
     assert_eq!(error["code"], "PRODUCER_FENCED", "{error}");
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     newer.api.until_task("shop", "RUNNING").await;
     bench.server.state().committed += 1;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     newer.worker.shutdown().await;
     older.worker.shutdown().await;
     let rows = settled(&bench.reader).await;
@@ -125,12 +125,12 @@ async fn older_of_two_workers_with_the_same_ids_is_fenced_and_fails() {
 
 /// Starts a connector with a transaction timeout of one second, and a source transaction that takes
 /// longer.
-async fn hesitant(which: &str, give_up_after: &str) -> (Bench, Life) {
+async fn hesitant(which: &str, give_up_after: &str) -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(6, 1)).await;
-    let slow = |event, millis| (Place { tx: 3, event }, Duration::from_millis(millis));
+    let slow = |event, millis| (EventPosition { tx: 3, event }, Duration::from_millis(millis));
     // The first event is acknowledged meanwhile.
     bench.server.state().slow = vec![slow(1, 300), slow(2, 2500)];
-    let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &bench.server).await;
     let mut wanted = boundary(which);
     wanted["producer.override.transaction.timeout.ms"] = json!("1000");
     wanted["errors.retry.timeout"] = json!(give_up_after);
@@ -138,8 +138,8 @@ async fn hesitant(which: &str, give_up_after: &str) -> (Bench, Life) {
     (bench, life)
 }
 
-async fn all_once(bench: &Bench, life: Life) {
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+async fn all_once(bench: &Bench, life: TestWorker) {
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     check(&settled(&bench.reader).await, &bench.server);
 }
@@ -183,7 +183,7 @@ async fn required_exactly_once_is_rejected_where_it_is_unsupported() {
     let refused = async |support, wanted: Value| {
         let mut config = enabled(&bench.bootstrap);
         config.exactly_once = support;
-        let life = Life::start(config, &bench.server).await;
+        let life = TestWorker::start(config, &bench.server).await;
         let message = life.api.create("shop", wanted).await.refusal(400).to_owned();
         life.worker.shutdown().await;
         message
@@ -214,9 +214,9 @@ fn record(topic: &str, key: &str, value: &Value) -> OutgoingRecord {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_previous_tasks_are_fenced_before_new_ones_start() {
     let bench = Bench::start(Server::new(5, 7)).await;
-    let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &bench.server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     assert_eq!(fenced(&bench.reader).await, Some(json!({ "task-count": 1 })));
     life.worker.shutdown().await;
 
@@ -228,10 +228,10 @@ async fn all_previous_tasks_are_fenced_before_new_ones_start() {
     let mut zombie = zombie(&bench, "highwater-shop-2").await;
 
     let starts = bench.server.state().starts.len();
-    let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &bench.server).await;
     life.api.until_task("shop", "RUNNING").await;
     assert_eq!(bench.server.state().starts.len(), starts + 1);
-    let commit = tokio::time::timeout(PATIENCE, zombie.commit()).await.unwrap();
+    let commit = tokio::time::timeout(WAIT_TIMEOUT, zombie.commit()).await.unwrap();
     assert!(matches!(commit, Err(KafkaError::Fenced { .. })), "{commit:?}");
     assert_eq!(fenced(&bench.reader).await, Some(json!({ "task-count": 1 })));
     life.worker.shutdown().await;
@@ -253,14 +253,14 @@ async fn fenced(reader: &Reader) -> Option<Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zombie_task_is_fenced_before_the_offset_is_changed() {
     let bench = Bench::start(Server::new(5, 7)).await;
-    let life = Life::start(enabled(&bench.bootstrap), &bench.server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &bench.server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.api.put("/connectors/shop/stop").await.expect(204);
     let mut zombie = zombie(&bench, "highwater-shop-0").await;
     let delete = life.api.call(reqwest::Method::DELETE, "/connectors/shop/offsets", None);
     delete.await.expect(200);
-    let commit = tokio::time::timeout(PATIENCE, zombie.commit()).await.unwrap();
+    let commit = tokio::time::timeout(WAIT_TIMEOUT, zombie.commit()).await.unwrap();
     assert!(matches!(commit, Err(KafkaError::Fenced { .. })), "{commit:?}");
     life.worker.shutdown().await;
 }
@@ -282,9 +282,9 @@ async fn connector_resumes_from_its_separate_offsets_topic() {
     let bench = Bench::start(Server::new(0, 7)).await;
     // Use a separate source, which does not verify confirmed offsets against the worker's topic.
     let server = Server::new(5, 7);
-    let life = Life::start(enabled(&bench.bootstrap), &server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
-    tokio::time::timeout(PATIENCE, server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, server.all_told()).await.unwrap();
     let own = trail::offset_rows(&bench.reader).await.len();
 
     let mut named = boundary("poll");
@@ -294,12 +294,12 @@ async fn connector_resumes_from_its_separate_offsets_topic() {
     life.api.call(reqwest::Method::PUT, path, Some(named.clone())).await.expect(200);
     life.api.until("shop", |_| server.state().starts.len() > starts).await;
     server.state().committed += 40;
-    tokio::time::timeout(PATIENCE, server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, server.all_told()).await.unwrap();
     assert_eq!(trail::offset_rows(&bench.reader).await.len(), own, "the server's own was written");
     let shown = life.api.get("/connectors/shop/offsets").await.expect(200);
     assert_eq!(shown["offsets"][0]["offset"]["tx"], server.end().tx);
     life.worker.shutdown().await;
-    let life = Life::start(enabled(&bench.bootstrap), &server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &server).await;
     life.api.until_task("shop", "RUNNING").await;
     assert_eq!(server.last_start().offset, Some(server.end().offset()));
     check(&settled(&bench.reader).await, &server);
@@ -319,18 +319,18 @@ async fn start_waits_for_an_offset_after_another_open_transaction() {
     let bench = Bench::start(Server::new(0, 7)).await;
     // Use a separate source, which does not verify confirmed offsets. They are not readable yet.
     let server = Server::new(5, 7);
-    let life = Life::start(enabled(&bench.bootstrap), &server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &server).await;
     life.api.create("shop", boundary("poll")).await.expect(201);
-    tokio::time::timeout(PATIENCE, server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, server.all_told()).await.unwrap();
     let mut other = zombie(&bench, "somebody").await;
     other.send(record("highwater.offsets", "k", &json!({}))).await.unwrap();
     other.ready().await.unwrap();
     server.state().committed += 40;
-    tokio::time::timeout(PATIENCE, server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 
     let starts = server.state().starts.len();
-    let life = Life::start(enabled(&bench.bootstrap), &server).await;
+    let life = TestWorker::start(enabled(&bench.bootstrap), &server).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(server.state().starts.len(), starts, "it took an older offset for the newest");
     other.abort().await.unwrap();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use highwater_log::{Entry, File, FileSystem, Lock, OpenMode, RealFileSystem};
 
 use crate::delivery::crashes::check;
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::source::{Server, events_before};
 use crate::support::trail;
 
@@ -102,7 +102,7 @@ async fn full_disk_delays_a_connector_without_loss_or_duplicates() {
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
     for round in 1..=3 {
-        tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
         let before = trail::rows(&bench.reader, "shop").await.len();
         disk.0.store(true, Ordering::SeqCst);
         bench.server.state().committed += 20;
@@ -119,7 +119,7 @@ async fn full_disk_delays_a_connector_without_loss_or_duplicates() {
         }
         disk.0.store(false, Ordering::SeqCst);
     }
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
 
     let rows = trail::rows(&bench.reader, "shop").await;

@@ -4,17 +4,17 @@ use highwater_connector::{GENERATION_HEADER, Generation, GenerationMark};
 use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};
 use serde_json::json;
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::gate::Gate;
-use crate::support::source::{CLASS, Place, Server};
+use crate::support::source::{CLASS, EventPosition, Server};
 use crate::support::trail;
 
 async fn told(bench: &Bench) {
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
 }
 
 /// Runs a connector until it has delivered everything, then stops it. Returns its generation.
-async fn stopped(bench: &Bench) -> (Life, Generation) {
+async fn stopped(bench: &Bench) -> (TestWorker, Generation) {
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
     told(bench).await;
@@ -22,7 +22,7 @@ async fn stopped(bench: &Bench) -> (Life, Generation) {
     (life, bench.server.last_start().generation)
 }
 
-async fn resumed(bench: &Bench, life: &Life) -> crate::support::source::Started {
+async fn resumed(bench: &Bench, life: &TestWorker) -> crate::support::source::Started {
     let before = bench.server.state().starts.len();
     bench.server.state().told.clear();
     life.api.put("/connectors/a/resume").await.expect(202);
@@ -39,7 +39,7 @@ async fn generation_is_stored_before_the_source_is_opened() {
     settings.writers = writers;
     let doomed = bench.doomed(settings).await;
     doomed.api().create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, gate.reached()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, gate.reached()).await.unwrap();
     assert!(bench.server.state().starts.is_empty());
     assert!(trail::rows(&bench.reader, "shop").await.is_empty());
     doomed.crash();
@@ -91,13 +91,13 @@ async fn a_resume_and_a_clean_change_of_tables_keep_the_generation() {
 async fn partial_transaction_is_redelivered_in_full_after_a_new_fingerprint() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (life, generation) = stopped(&bench).await;
-    let inside = Place { tx: 3, event: 1 };
+    let inside = EventPosition { tx: 3, event: 1 };
     write_offset(&bench, inside, GenerationMark { generation, fingerprint: "old".to_owned() })
         .await;
 
     let start = resumed(&bench, &life).await;
     assert_ne!(start.generation, generation);
-    let whole = Place { event: 0, ..inside };
+    let whole = EventPosition { event: 0, ..inside };
     assert_eq!(start.offset, Some(whole.offset()));
     told(&bench).await;
     let rows = trail::rows(&bench.reader, "shop").await;
@@ -106,7 +106,7 @@ async fn partial_transaction_is_redelivered_in_full_after_a_new_fingerprint() {
     life.worker.shutdown().await;
 }
 
-async fn write_offset(bench: &Bench, place: Place, mark: GenerationMark) {
+async fn write_offset(bench: &Bench, place: EventPosition, mark: GenerationMark) {
     let mut writer = at_least_once(&WriterSettings::new(&bench.bootstrap)).unwrap();
     let record = OutgoingRecord {
         topic: "highwater.offsets".into(),
@@ -124,7 +124,7 @@ async fn write_offset(bench: &Bench, place: Place, mark: GenerationMark) {
 async fn operator_rewind_redelivers_under_a_new_generation() {
     let bench = Bench::start(Server::new(5, 7)).await;
     let (life, generation) = stopped(&bench).await;
-    let back = Place { tx: 2, event: 0 };
+    let back = EventPosition { tx: 2, event: 0 };
     let body =
         json!({ "offsets": [{ "partition": { "server": "shop" }, "offset": back.offset() }] });
     let path = "/connectors/a/offsets?reason=replay%20it";

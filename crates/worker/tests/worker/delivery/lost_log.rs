@@ -7,8 +7,8 @@ use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};
 use highwater_log::{CopyProgress, Log, LogConfig, RealFileSystem, TopicConfig, restore};
 use serde_json::Value;
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
-use crate::support::source::{Place, Server};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
+use crate::support::source::{EventPosition, Server};
 use crate::support::trail;
 
 /// Runs a connector until it has delivered everything, and shuts down its worker. Returns the
@@ -16,14 +16,14 @@ use crate::support::trail;
 async fn delivered(bench: &Bench) -> usize {
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     trail::rows(&bench.reader, "shop").await.len()
 }
 
 /// Starts a new worker, and asserts that the connector fails with `LOG_BEHIND_OFFSETS`. Also
 /// returns the trace.
-async fn stops(bench: &Bench) -> (Life, String) {
+async fn stops(bench: &Bench) -> (TestWorker, String) {
     let starts = bench.server.state().starts.len();
     let life = bench.life().await;
     let status = life.api.until_task("a", "FAILED").await;
@@ -103,7 +103,7 @@ async fn records_deleted_by_retention_pass_the_tail_check() {
     let status: Value = life.api.until_task("a", "RUNNING").await;
     assert_eq!(status["tasks"][0].get("trace"), None);
     let start = bench.server.last_start();
-    assert_eq!(start.offset.as_ref().and_then(Place::of), Some(bench.server.end()));
+    assert_eq!(start.offset.as_ref().and_then(EventPosition::of), Some(bench.server.end()));
     life.worker.shutdown().await;
 }
 

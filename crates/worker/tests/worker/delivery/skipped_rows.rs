@@ -8,8 +8,8 @@ use highwater_connector::{Generation, HW_HEADER, Hw, RecordKind, SkippedRow, Sou
 use highwater_kafka::{NewTopic, ReadRecord};
 use serde_json::{Value, json};
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
-use crate::support::source::{Place, Server, lasting};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
+use crate::support::source::{EventPosition, Server, lasting};
 use crate::support::trail;
 
 const KEY: &str = r#"{"id":4711}"#;
@@ -30,7 +30,7 @@ fn change(topic: &str, op: &str, size: usize) -> SourceRecord {
         count: Some(1),
         repeats_from_us: None,
     };
-    let position = Arc::new(Place { tx: 1, event: 0 }.offset());
+    let position = Arc::new(EventPosition { tx: 1, event: 0 }.offset());
     let record = plain_record(&topic.into(), KEY.into(), value.to_string().into(), position);
     SourceRecord { hw: Some(hw), ..record }
 }
@@ -44,7 +44,7 @@ fn tolerant() -> Value {
     config
 }
 
-async fn start(config: Value, script: impl FnOnce(&Server)) -> (Bench, Life) {
+async fn start(config: Value, script: impl FnOnce(&Server)) -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(0, 7)).await;
     script(&bench.server);
     let life = bench.life().await;
@@ -53,10 +53,11 @@ async fn start(config: Value, script: impl FnOnce(&Server)) -> (Bench, Life) {
 }
 
 /// Waits until the position after the record is stored, and the status counts the row.
-async fn passed(bench: &Bench, life: &Life) {
+async fn passed(bench: &Bench, life: &TestWorker) {
     let mut tells = bench.server.tells.subscribe();
-    let stored = tells.wait_for(|_| bench.server.state().told.contains(&Place { tx: 1, event: 0 }));
-    drop(tokio::time::timeout(PATIENCE, stored).await.unwrap());
+    let stored =
+        tells.wait_for(|_| bench.server.state().told.contains(&EventPosition { tx: 1, event: 0 }));
+    drop(tokio::time::timeout(WAIT_TIMEOUT, stored).await.unwrap());
     life.api.until("shop", |it| it["tasks"][0]["highwater"]["facts"]["skipped_rows"] == "1").await;
 }
 

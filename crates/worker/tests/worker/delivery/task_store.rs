@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_connector::LoggedRecord;
 use highwater_kafka::{NewTopic, OutgoingRecord, TransactionSettings, WriterSettings};
 
-use crate::support::bench::{Bench, PATIENCE, config};
+use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::source::Server;
 use crate::support::trail;
 
@@ -74,7 +74,7 @@ async fn a_generation_that_the_source_starts_is_stored_and_shown() {
     let life = bench.life().await;
     life.api.create("shop", config("shop")).await.expect(201);
     let status = life.api.until_task("shop", "RUNNING").await;
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
     life.worker.shutdown().await;
     let generation = trail::rows(&bench.reader, "shop").await[0].generation;
     assert_ne!(generation, bench.server.last_start().generation);

@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::support::bench::PATIENCE;
+use crate::support::bench::WAIT_TIMEOUT;
 
 #[derive(Clone, Default)]
 pub(crate) struct Barrier(Arc<watch::Sender<State>>);
@@ -35,7 +35,7 @@ impl Barrier {
     pub(crate) async fn reached_by(&self, number: usize) {
         let mut state = self.0.subscribe();
         let reached = state.wait_for(|state| state.waiting >= number);
-        timeout(PATIENCE, reached).await.unwrap().unwrap();
+        timeout(WAIT_TIMEOUT, reached).await.unwrap().unwrap();
     }
 
     pub(crate) async fn pass(&self) {

@@ -19,7 +19,7 @@ use crate::support::group::Group;
 use crate::support::source::{CLASS, Fake, Server};
 
 /// Timeout for anything that a test expects to happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An embedded log with its broker, and the fake source.
 pub(crate) struct Bench {
@@ -69,13 +69,13 @@ impl Bench {
     }
 
     /// Starts a worker in the test's runtime, to be shut down cleanly.
-    pub(crate) async fn life(&self) -> Life {
+    pub(crate) async fn life(&self) -> TestWorker {
         self.life_of(self.config()).await
     }
 
     /// Starts a worker with the given configuration in the test's runtime.
-    pub(crate) async fn life_of(&self, config: WorkerConfig) -> Life {
-        Life::start(config, &self.server).await
+    pub(crate) async fn life_of(&self, config: WorkerConfig) -> TestWorker {
+        TestWorker::start(config, &self.server).await
     }
 
     /// Returns the newest value of a key in a state topic, or `None` if it is absent or deleted.
@@ -114,8 +114,8 @@ impl Bench {
     }
 
     /// Starts a worker in its own runtime, so that it can be killed at any moment.
-    pub(crate) async fn doomed(&self, config: WorkerConfig) -> Doomed {
-        Doomed::start(config, &self.server).await
+    pub(crate) async fn doomed(&self, config: WorkerConfig) -> KillableWorker {
+        KillableWorker::start(config, &self.server).await
     }
 }
 
@@ -132,7 +132,7 @@ async fn send_configs(writer: &mut dyn Writer, records: &[(impl AsRef<str>, Valu
     }
 }
 
-impl Doomed {
+impl KillableWorker {
     pub(crate) async fn start(config: WorkerConfig, server: &Server) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self::start_on(config, server, listener).await
@@ -152,7 +152,7 @@ impl Doomed {
         let listener = listener.into_std().unwrap();
         let life = runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-            Life::start_on(config, &server, listener).await
+            TestWorker::start_on(config, &server, listener).await
         });
         Self { life: Some(life.await.unwrap()), runtime: Some(runtime) }
     }
@@ -160,12 +160,12 @@ impl Doomed {
 
 /// A worker with its REST API.
 #[derive(Clone)]
-pub(crate) struct Life {
+pub(crate) struct TestWorker {
     pub(crate) worker: Worker,
     pub(crate) api: Api,
 }
 
-impl Life {
+impl TestWorker {
     pub(crate) async fn start(config: WorkerConfig, server: &Server) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self::start_on(config, server, listener).await
@@ -191,16 +191,16 @@ fn client() -> reqwest::Client {
     // reqwest needs a TLS provider even for plain HTTP. Installing fails only if one is already
     // installed.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::builder().tls_certs_only([]).timeout(PATIENCE).build().unwrap()
+    reqwest::Client::builder().tls_certs_only([]).timeout(WAIT_TIMEOUT).build().unwrap()
 }
 
 /// A worker that can be killed without a shutdown.
-pub(crate) struct Doomed {
-    life: Option<Life>,
+pub(crate) struct KillableWorker {
+    life: Option<TestWorker>,
     runtime: Option<Runtime>,
 }
 
-impl Doomed {
+impl KillableWorker {
     pub(crate) fn api(&self) -> &Api {
         &self.life.as_ref().unwrap().api
     }
@@ -209,7 +209,7 @@ impl Doomed {
     pub(crate) fn crash(self) {}
 }
 
-impl Drop for Doomed {
+impl Drop for KillableWorker {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -249,7 +249,7 @@ impl Api {
 
     /// Waits until the status satisfies `is`, and returns it.
     pub(crate) async fn until(&self, name: &str, is: impl Fn(&Value) -> bool) -> Value {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         loop {
             let status = self.get(&format!("/connectors/{name}/status")).await.body;
             if is(&status) {

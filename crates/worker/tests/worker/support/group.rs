@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::support::bench::PATIENCE;
+use crate::support::bench::WAIT_TIMEOUT;
 
 /// The member ID of the only real member.
 const MEMBER: &str = "member";
@@ -85,7 +85,7 @@ impl Group {
     /// Waits for the next join request.
     pub(crate) async fn join(&self) -> Join {
         let mut joins = self.joins.lock().await;
-        timeout(PATIENCE, joins.recv()).await.unwrap().unwrap()
+        timeout(WAIT_TIMEOUT, joins.recv()).await.unwrap().unwrap()
     }
 
     /// Asserts that no join request is pending.
@@ -105,7 +105,7 @@ impl Group {
         let mut beats = self.said.beats.subscribe();
         let goal = *beats.borrow() + count;
         let beaten = beats.wait_for(|beats| *beats >= goal);
-        timeout(PATIENCE, beaten).await.unwrap().unwrap();
+        timeout(WAIT_TIMEOUT, beaten).await.unwrap().unwrap();
     }
 
     /// Starts a rebalance, and waits for the worker to rejoin.

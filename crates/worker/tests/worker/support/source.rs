@@ -10,10 +10,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::{
     Claim, Column, ColumnStates, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind,
-    ExactlyOnce, Fact, Generation, Hold, Hw, Importance, Keeps, KeyType, OffsetChange,
-    OffsetVerdict, OwnRecord, Position, RecordKind, Routing, SideTopic, SourceConnector,
-    SourceItem, SourceOffset, SourcePartition, SourceRecord, SourceTask, Start, TableDescription,
-    TaskStore, Topics, Writers, schema_topic,
+    ExactlyOnce, Fact, Generation, Hold, Hw, Importance, KeyType, OffsetChange, OffsetDecision,
+    OwnRecord, Position, RecordKind, Retention, Routing, SideTopic, SourceConnector, SourceItem,
+    SourceOffset, SourcePartition, SourceRecord, SourceTask, Start, TableDescription, TaskStore,
+    Topics, Writers, schema_topic,
 };
 use highwater_kafka::Reader;
 use serde_json::json;
@@ -24,12 +24,12 @@ use crate::support::trail;
 
 /// A position in the history: the next event to deliver.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct EventPosition {
     pub(crate) tx: u64,
     pub(crate) event: u64,
 }
 
-impl Place {
+impl EventPosition {
     pub(crate) fn of(offset: &SourceOffset) -> Option<Self> {
         let number = |key| offset.number(key).map(i64::unsigned_abs);
         Some(Self { tx: number("tx")?, event: number("event")? })
@@ -58,9 +58,9 @@ pub(crate) fn size(tx: u64) -> u64 {
 }
 
 /// Returns all events before `end`, in order.
-pub(crate) fn events_before(end: Place) -> Vec<Place> {
+pub(crate) fn events_before(end: EventPosition) -> Vec<EventPosition> {
     let mut events = Vec::new();
-    let mut at = Place::default();
+    let mut at = EventPosition::default();
     while at < end {
         events.push(at);
         at = at.next();
@@ -81,7 +81,7 @@ pub(crate) struct Started {
     /// The records read back from the journal topic.
     pub(crate) journal: Vec<OwnRecord>,
     /// The last position confirmed before this start.
-    pub(crate) told: Option<Place>,
+    pub(crate) told: Option<EventPosition>,
 }
 
 /// The fake server's data, scripted behaviour and recorded calls.
@@ -94,7 +94,7 @@ pub(crate) struct State {
     /// Every start, in order.
     pub(crate) starts: Vec<Started>,
     /// Every position that was confirmed as stored, in order.
-    pub(crate) told: Vec<Place>,
+    pub(crate) told: Vec<EventPosition>,
     /// The number of upcoming polls that panic.
     pub(crate) panics: u32,
     /// Errors that the next polls return.
@@ -102,7 +102,7 @@ pub(crate) struct State {
     /// An error that every start returns.
     pub(crate) unreachable: Option<ConnectorError>,
     /// The response to an offset change. With `None`, the change is accepted.
-    pub(crate) refusal: Option<OffsetVerdict>,
+    pub(crate) refusal: Option<OffsetDecision>,
     /// The offset changes that the source was asked to validate.
     pub(crate) asked: Vec<OffsetChange>,
     /// The result of a retention query.
@@ -116,7 +116,7 @@ pub(crate) struct State {
     /// Whether the source lacks exactly-once support.
     pub(crate) inexact: bool,
     /// Delays for the polls at these positions.
-    pub(crate) slow: Vec<(Place, Duration)>,
+    pub(crate) slow: Vec<(EventPosition, Duration)>,
     /// Bytes of padding added to every row.
     pub(crate) padding: usize,
     /// Records that the next poll yields first.
@@ -165,8 +165,8 @@ impl Server {
     }
 
     /// Returns the position after all committed transactions.
-    pub(crate) fn end(&self) -> Place {
-        Place { tx: self.state().committed, event: 0 }
+    pub(crate) fn end(&self) -> EventPosition {
+        EventPosition { tx: self.state().committed, event: 0 }
     }
 
     /// Returns the last start of a task.
@@ -270,7 +270,8 @@ impl SourceConnector for Fake {
             "table" => Routing::Tables(trail),
             _ => Routing::Trail(trail),
         };
-        let side = [("journal", Keeps::Newest), ("audit", Keeps::For(Duration::from_secs(3600)))];
+        let side =
+            [("journal", Retention::Newest), ("audit", Retention::For(Duration::from_secs(3600)))];
         let side = side.map(|(key, keeps)| SideTopic {
             name: config.text(key).to_owned(),
             keeps,
@@ -285,12 +286,12 @@ impl SourceConnector for Fake {
     }
 
     fn before_open_transaction(&self, offset: &SourceOffset) -> Option<SourceOffset> {
-        let place = Place::of(offset)?;
-        (place.event > 0).then(|| Place { event: 0, ..place }.offset())
+        let place = EventPosition::of(offset)?;
+        (place.event > 0).then(|| EventPosition { event: 0, ..place }.offset())
     }
 
     fn explain(&self, offset: &SourceOffset) -> Vec<String> {
-        Place::of(offset)
+        EventPosition::of(offset)
             .map(|place| format!("All before transaction {} is safe.", place.tx))
             .into_iter()
             .collect()
@@ -300,10 +301,10 @@ impl SourceConnector for Fake {
         &self,
         _: &Config,
         change: &OffsetChange,
-    ) -> Result<OffsetVerdict, ConnectorError> {
+    ) -> Result<OffsetDecision, ConnectorError> {
         let mut state = self.server.state();
         state.asked.push(change.clone());
-        Ok(state.refusal.clone().unwrap_or(OffsetVerdict::Accepted(change.wanted.clone())))
+        Ok(state.refusal.clone().unwrap_or(OffsetDecision::Accepted(change.wanted.clone())))
     }
 
     fn claims(&self, config: &Config) -> Vec<Claim> {
@@ -360,7 +361,7 @@ impl SourceConnector for Fake {
             journal: config.text("journal").to_owned(),
             generation: Generation::from_bits(0),
             run: 0,
-            at: Place::default(),
+            at: EventPosition::default(),
             describe: false,
             journals: true,
         }))
@@ -375,7 +376,7 @@ struct FakeTask {
     journal: String,
     generation: Generation,
     run: usize,
-    at: Place,
+    at: EventPosition,
     describe: bool,
     journals: bool,
 }
@@ -501,13 +502,13 @@ impl SourceTask for FakeTask {
             let mut intent = SourceOffset::default();
             intent.set("intent", true);
             store.store(&intent).await?;
-            store.store(&Place::default().offset()).await?;
+            store.store(&EventPosition::default().offset()).await?;
         }
         let mut journal = Vec::new();
         if !self.journal.is_empty() {
             store.read_back(&self.journal, 0, &mut |record| journal.push(record)).await?;
         }
-        self.at = start.offset.as_ref().and_then(Place::of).unwrap_or_default();
+        self.at = start.offset.as_ref().and_then(EventPosition::of).unwrap_or_default();
         self.generation = start.generation;
         if std::mem::take(&mut self.server.state().renews) {
             self.generation = store.start_generation(&self.at.offset()).await?;
@@ -540,7 +541,7 @@ impl SourceTask for FakeTask {
             if let Some(error) = state.failures.pop() {
                 return Err(error);
             }
-            (Place { tx: state.committed, event: 0 }, state.batch)
+            (EventPosition { tx: state.committed, event: 0 }, state.batch)
         };
         let slow = self.server.state().slow.clone();
         for (_, pause) in slow.into_iter().filter(|(place, _)| *place == self.at) {
@@ -569,10 +570,11 @@ impl SourceTask for FakeTask {
     }
 
     async fn committed(&mut self, position: &dyn Position) -> Result<(), ConnectorError> {
-        let place = Place::of(&position.offset()).unwrap();
+        let place = EventPosition::of(&position.offset()).unwrap();
         if let Some(reader) = self.server.reader.get() {
             let rows = trail::offset_rows(reader).await;
-            let stored = rows.iter().filter_map(|row| Place::of(row.offset.as_ref()?)).max();
+            let stored =
+                rows.iter().filter_map(|row| EventPosition::of(row.offset.as_ref()?)).max();
             assert!(stored >= Some(place), "told {place:?} while {stored:?} is stored");
         }
         self.server.state().told.push(place);

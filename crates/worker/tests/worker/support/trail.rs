@@ -6,13 +6,13 @@ use highwater_connector::{
 use highwater_kafka::{ReadRecord, Reader};
 use serde_json::Value;
 
-use crate::support::source::Place;
+use crate::support::source::EventPosition;
 
 /// One record of the trail.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Row {
     pub(crate) offset: i64,
-    pub(crate) place: Place,
+    pub(crate) place: EventPosition,
     /// The number of the task start that sent the record.
     pub(crate) run: usize,
     pub(crate) generation: Generation,
@@ -36,7 +36,7 @@ fn row(record: &ReadRecord) -> Row {
     let number = |key: &str| value[key].as_u64().unwrap();
     Row {
         offset: record.offset,
-        place: Place { tx: number("tx"), event: number("event") },
+        place: EventPosition { tx: number("tx"), event: number("event") },
         run: usize::try_from(number("run")).unwrap(),
         generation: hw.generation,
         id: hw.record_id().to_string(),

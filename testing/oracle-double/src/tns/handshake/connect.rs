@@ -7,7 +7,7 @@ use crate::tns::wire::link::Link;
 use crate::tns::wire::packet::{self, Framing, HEADER};
 use crate::tns::wire::reader::{Reader, malformed, text};
 use crate::tns::wire::writer::Writer;
-use crate::tns::{Listening, Profile};
+use crate::tns::{ListenerConfig, Profile};
 
 /// The oldest supported version: that of 12c, the first with four-byte packet lengths.
 const OLDEST_VERSION: u16 = 315;
@@ -74,7 +74,7 @@ impl Connect {
     }
 
     /// Returns the largest session data unit (SDU) that both sides support.
-    pub(crate) fn unit(&self, listening: &Listening) -> u16 {
+    pub(crate) fn unit(&self, listening: &ListenerConfig) -> u16 {
         self.unit.min(listening.largest_packet).max(SMALLEST_UNIT)
     }
 
@@ -83,7 +83,7 @@ impl Connect {
         self.version.min(profile.packet_version()) >= Profile::V23.packet_version()
     }
 
-    pub(crate) fn accept(&self, listening: &Listening) -> Vec<u8> {
+    pub(crate) fn accept(&self, listening: &ListenerConfig) -> Vec<u8> {
         let (profile, unit) = (listening.profile, self.unit(listening));
         let required = listening.native_encryption;
         let services = if required { NATIVE_SERVICES_REQUIRED } else { NO_NATIVE_SERVICES };

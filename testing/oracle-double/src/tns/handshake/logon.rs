@@ -12,7 +12,7 @@ use crate::tns::wire::message;
 use crate::tns::wire::reader::Field::{Byte, Integer};
 use crate::tns::wire::reader::{Reader, text};
 use crate::tns::wire::writer::Writer;
-use crate::tns::{Listening, Ora, Profile};
+use crate::tns::{ListenerConfig, Ora, Profile};
 
 const VERIFIER_11G: u32 = 0x1b25;
 const VERIFIER_12C: u32 = 0x4815;
@@ -36,7 +36,11 @@ impl Credentials {
     }
 
     /// Verifies the user and password and returns the server's proof.
-    pub(crate) fn check(&self, verifier: &Verifier, account: &Listening) -> Result<Vec<u8>, Ora> {
+    pub(crate) fn check(
+        &self,
+        verifier: &Verifier,
+        account: &ListenerConfig,
+    ) -> Result<Vec<u8>, Ora> {
         let sent = self.bytes("AUTH_SESSKEY").zip(self.bytes("AUTH_PASSWORD"));
         sent.and_then(|(key, password)| verifier.check(&key, &password, &account.password))
             .filter(|_| self.user.eq_ignore_ascii_case(&account.user) && !account.only_11g_verifier)

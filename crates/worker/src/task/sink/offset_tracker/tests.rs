@@ -91,7 +91,7 @@ fn a_rewind_makes_nothing_durable() {
 
 /// The state of a record in the model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+enum RecordState {
     Accepted,
     Durable,
     Nothing,
@@ -128,20 +128,20 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// A model of one partition: the state of each record since it was last read.
 struct Model {
-    fates: Vec<Fate>,
+    fates: Vec<RecordState>,
     next: i64,
     committed: i64,
     tracker: SinkOffsetTracker,
 }
 
 impl Model {
-    fn read(&mut self, fate: Fate) {
+    fn read(&mut self, fate: RecordState) {
         let index = usize::try_from(self.next).unwrap();
         self.fates.truncate(index);
         self.fates.push(fate);
         match fate {
-            Fate::Accepted => self.tracker.accept(&at(0), self.next),
-            Fate::Dying => self.tracker.dead_letter_sent(&at(0), self.next),
+            RecordState::Accepted => self.tracker.accept(&at(0), self.next),
+            RecordState::Dying => self.tracker.dead_letter_sent(&at(0), self.next),
             _ => {}
         }
         self.next += 1;
@@ -155,12 +155,13 @@ impl Model {
 
     fn apply(&mut self, step: Step) {
         match step {
-            Step::Accept => self.read(Fate::Accepted),
-            Step::Filter => self.read(Fate::Nothing),
-            Step::Bury => self.read(Fate::Dying),
+            Step::Accept => self.read(RecordState::Accepted),
+            Step::Filter => self.read(RecordState::Nothing),
+            Step::Bury => self.read(RecordState::Dying),
             Step::Acknowledge => {
-                if let Some(index) = self.fates.iter().position(|fate| *fate == Fate::Dying) {
-                    self.fates[index] = Fate::Buried;
+                if let Some(index) = self.fates.iter().position(|fate| *fate == RecordState::Dying)
+                {
+                    self.fates[index] = RecordState::Buried;
                     self.tracker.dead_letter_acknowledged(&at(0), i64::try_from(index).unwrap());
                 }
             }
@@ -184,10 +185,11 @@ impl Model {
     }
 
     fn harden(&mut self, count: usize) {
-        let accepted = (0..).zip(&mut self.fates).filter(|(_, fate)| **fate == Fate::Accepted);
+        let accepted =
+            (0..).zip(&mut self.fates).filter(|(_, fate)| **fate == RecordState::Accepted);
         let mut durable = None;
         for (offset, fate) in accepted.take(count) {
-            *fate = Fate::Durable;
+            *fate = RecordState::Durable;
             durable = Some(offset + 1);
         }
         if let Some(durable) = durable {
@@ -199,7 +201,7 @@ impl Model {
     fn check(&self) {
         let stored = usize::try_from(self.committed).unwrap();
         let below = self.fates.iter().take(stored);
-        let open = |fate: &&Fate| matches!(fate, Fate::Accepted | Fate::Dying);
+        let open = |fate: &&RecordState| matches!(fate, RecordState::Accepted | RecordState::Dying);
         assert_eq!(below.filter(open).count(), 0, "{} in {:?}", self.committed, self.fates);
     }
 }
@@ -220,7 +222,7 @@ proptest! {
         model.harden(usize::MAX);
         let accepted = model.tracker.accepted();
         prop_assert!(model.tracker.settle(accepted).is_empty());
-        while model.fates.contains(&Fate::Dying) {
+        while model.fates.contains(&RecordState::Dying) {
             model.apply(Step::Acknowledge);
         }
         model.apply(Step::Commit);

@@ -4,7 +4,7 @@ use highwater_kafka::NewTopic;
 
 use super::*;
 use crate::telemetry::TaskMetrics;
-use crate::test_support::sink::{BAD, PATIENCE, Put, Rig, TOPIC};
+use crate::test_support::sink::{BAD, Put, Rig, TEST_TIMEOUT, TOPIC};
 
 /// Static membership, so that a restarted task rejoins immediately.
 const STATIC: (&str, &str) = ("consumer.override.group.instance.id", "node");
@@ -92,7 +92,7 @@ async fn rejected_batch_is_retried_and_shown_in_the_status() {
     rig.write(0, &["a", "b", "c"]).await;
     let mut running = rig.run(0, &[]).await;
     let says = |status: &Status| status.activity.contains("the shelf is away");
-    tokio::time::timeout(PATIENCE, running.status.wait_for(says)).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, running.status.wait_for(says)).await.unwrap().unwrap();
     rig.until_committed(0, 3).await;
     running.stop().await;
     let shelf = rig.shelves.shelf();
@@ -191,7 +191,7 @@ async fn a_paused_task_reads_nothing_and_keeps_its_partitions() {
     let mut running = rig.run(0, &[]).await;
     running.paused.send_replace(true);
     let says = |status: &Status| status.activity.starts_with("Paused");
-    tokio::time::timeout(PATIENCE, running.status.wait_for(says)).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, running.status.wait_for(says)).await.unwrap().unwrap();
     rig.until_committed(0, 0).await;
     rig.write(0, &["a"]).await;
     // Wait longer than the session timeout.
@@ -293,7 +293,7 @@ async fn sink_metrics_count_records_retries_skips_and_lag() {
     running.paused.send_replace(true);
     let says = |status: &Status| status.activity.starts_with("Paused");
     let mut status = running.status.clone();
-    tokio::time::timeout(PATIENCE, status.wait_for(says)).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, status.wait_for(says)).await.unwrap().unwrap();
     rig.write(0, &["d", "e"]).await;
     rig.until("behind", async |_| meter.lag_records.get() == Some(2)).await;
     assert_eq!(meter.lag.get(), None, "the age of what it has not read is not known");

@@ -13,7 +13,7 @@ use highwater_kafka::OutgoingRecord;
 
 use super::*;
 use crate::config::retry_policy::RetryPolicy;
-use crate::config::{Boundary, DefaultConverters, ErrorTolerance, Sending};
+use crate::config::{Boundary, DefaultConverters, ErrorTolerance, ProducerSettings};
 use crate::plan::ConversionChain;
 use crate::secrets::Redactor;
 use crate::task::source::record_writer::{Contract, OffsetSlot};
@@ -128,7 +128,7 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         contract,
         Tail::default(),
         slot,
-        Sending::up_to(1 << 20),
+        ProducerSettings::up_to(1 << 20),
         TaskTopics::fixed([]),
     );
     let running = Running {

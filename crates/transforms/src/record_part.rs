@@ -7,14 +7,14 @@ use crate::record::Record;
 /// The key or the value of a record, selected by the `$Key` or `$Value` suffix of a transform's
 /// class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum RecordPart {
     /// The record's key.
     Key,
     /// The record's value.
     Value,
 }
 
-impl Place {
+impl RecordPart {
     /// Returns this part of the record.
     pub const fn of(self, record: &Record) -> &SchemaAndValue {
         match self {

@@ -16,13 +16,13 @@ use crate::settings::Settings;
 /// Arguments of the `snapshot` action.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SnapshotOrder {
+pub(super) struct SnapshotAction {
     tables: Vec<String>,
     #[serde(rename = "where")]
     condition: Option<String>,
 }
 
-impl SnapshotOrder {
+impl SnapshotAction {
     pub(super) fn outcome(
         self,
         sessions: &dyn Sessions,
@@ -53,9 +53,9 @@ impl SnapshotOrder {
 /// The `snapshot-cancel` action, which has no arguments.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct CancelOrder {}
+pub(super) struct CancelSnapshotAction {}
 
-impl CancelOrder {
+impl CancelSnapshotAction {
     pub(super) fn outcome(self, settings: &Settings) -> Result<Outcome, ConnectorError> {
         let id = Generation::mint().to_string();
         let stop = Signal { kind: "snapshot-stop".to_owned(), ..Signal::default() };

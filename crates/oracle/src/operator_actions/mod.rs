@@ -7,7 +7,7 @@ mod resnapshot;
 mod signal;
 mod snapshot;
 
-use highwater_connector::{ConnectorError, ErrorKind, Order, Outcome};
+use highwater_connector::{ConnectorError, ErrorKind, OperatorAction, Outcome};
 use serde::de::DeserializeOwned;
 
 use crate::session_factory::Sessions;
@@ -20,7 +20,7 @@ use crate::settings::Settings;
 pub(crate) fn outcome(
     sessions: &dyn Sessions,
     settings: &Settings,
-    order: &Order,
+    order: &OperatorAction,
 ) -> Result<Option<Outcome>, ConnectorError> {
     let offset = order.offset.as_ref();
     if matches!(order.name.as_str(), "resnapshot" | "signal" | "snapshot" | "snapshot-cancel") {
@@ -32,13 +32,13 @@ pub(crate) fn outcome(
             read::<resnapshot::Resnapshot>(order)?.outcome(sessions, settings, offset)?
         }
         "signal" => read::<signal::Signal>(order)?.outcome(settings)?,
-        "snapshot" => read::<snapshot::SnapshotOrder>(order)?.outcome(sessions, settings)?,
-        "snapshot-cancel" => read::<snapshot::CancelOrder>(order)?.outcome(settings)?,
+        "snapshot" => read::<snapshot::SnapshotAction>(order)?.outcome(sessions, settings)?,
+        "snapshot-cancel" => read::<snapshot::CancelSnapshotAction>(order)?.outcome(settings)?,
         _ => return Ok(None),
     }))
 }
 
-fn read<T: DeserializeOwned>(order: &Order) -> Result<T, ConnectorError> {
+fn read<T: DeserializeOwned>(order: &OperatorAction) -> Result<T, ConnectorError> {
     T::deserialize(&order.arguments).map_err(|error| {
         let what = format!("invalid arguments for {}: {error}", order.name);
         invalid(what, "see docs/reference/oracle-orders.md for the arguments of each order")

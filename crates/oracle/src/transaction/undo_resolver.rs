@@ -8,9 +8,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
-use super::fates::{Fate, Fates};
 use super::sweep::sweep;
-use super::undo::{ChangeKey, Undo, UndoCounts, Verdict, verdict};
+use super::undo::{ChangeKey, Undo, UndoCounts, UndoEffect, verdict};
+use super::undo_states::{UndoState, UndoStates};
 use crate::{Image, OracleError, Verb};
 
 /// Maximum number of cached changes. Beyond it, changes are reread from the log when needed.
@@ -60,8 +60,8 @@ pub(super) trait Blocks {
 
 /// Tracks which changes of a transaction remain after its undo rows.
 #[derive(Debug, Default)]
-pub(super) struct Survivors {
-    fates: Fates,
+pub(super) struct UndoResolver {
+    fates: UndoStates,
     unmatched: u64,
     /// Cache of the newest remaining changes. It is filled only when an undo needs it.
     newest: Option<Newest>,
@@ -78,7 +78,7 @@ struct Newest {
     unread: usize,
 }
 
-impl Survivors {
+impl UndoResolver {
     /// Returns the outcomes of the undo rows so far.
     pub(super) const fn counts(&self) -> UndoCounts {
         UndoCounts {
@@ -95,7 +95,7 @@ impl Survivors {
     }
 
     /// Returns the undo state of all changes. Call `settle` first.
-    pub(super) fn into_fates(self) -> Fates {
+    pub(super) fn into_fates(self) -> UndoStates {
         self.fates
     }
 
@@ -129,15 +129,15 @@ impl Survivors {
                 return self.older(undo, is_left_over, changes, log);
             }
             match verdict(undo.verb, top.verb) {
-                Verdict::Takes => {
+                UndoEffect::Takes => {
                     self.take_newest(&top, undo);
                     return Ok(());
                 }
-                Verdict::Surplus => {
+                UndoEffect::Surplus => {
                     self.hold(top);
                     break;
                 }
-                Verdict::Voids => self.fates.remove(top.number),
+                UndoEffect::Voids => self.fates.remove(top.number),
             }
         }
         self.unmatched += 1;
@@ -186,7 +186,7 @@ impl Survivors {
         let newest = self.newest.get_or_insert(Newest { keys: Vec::new(), unread });
         while newest.keys.is_empty() && newest.unread > 0 {
             let block = newest.unread - 1;
-            if log.numbers(block).any(|number| self.fates.get(number) == Fate::Stands) {
+            if log.numbers(block).any(|number| self.fates.get(number) == UndoState::Stands) {
                 newest.keys = standing(log.marks(block)?, &self.fates);
             }
             newest.unread = block;
@@ -204,16 +204,16 @@ impl Survivors {
     fn stands(&mut self, key: &ChangeKey) -> bool {
         while let Some((place, undo)) = self.waiting.first_for(key) {
             match verdict(undo, key.verb) {
-                Verdict::Takes => {
+                UndoEffect::Takes => {
                     self.waiting.remove(key, place);
                     self.take(key);
                     return false;
                 }
-                Verdict::Surplus => {
+                UndoEffect::Surplus => {
                     self.waiting.remove(key, place);
                     self.unmatched += 1;
                 }
-                Verdict::Voids => {
+                UndoEffect::Voids => {
                     self.fates.remove(key.number);
                     return false;
                 }
@@ -254,9 +254,9 @@ impl Survivors {
     }
 }
 
-fn standing(marks: Vec<Mark>, fates: &Fates) -> Vec<ChangeKey> {
+fn standing(marks: Vec<Mark>, fates: &UndoStates) -> Vec<ChangeKey> {
     let change = |mark| match mark {
-        Mark::Change(key) if fates.get(key.number) == Fate::Stands => Some(key),
+        Mark::Change(key) if fates.get(key.number) == UndoState::Stands => Some(key),
         _ => None,
     };
     marks.into_iter().filter_map(change).collect()

@@ -6,12 +6,12 @@ use highwater_kafka::NewTopic;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::support::bench::{Bench, Life, PATIENCE, config};
+use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config};
 use crate::support::source::{CLASS, Server, lasting, passing};
 use crate::support::trail;
 
 async fn told(bench: &Bench) {
-    tokio::time::timeout(PATIENCE, bench.server.all_told()).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, bench.server.all_told()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,7 +159,7 @@ async fn retries_end_after_the_retry_timeout() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_offsets_topic_is_reported_at_startup() {
     let bench = Bench::start(Server::new(5, 7)).await;
-    let lost = async |life: &Life| {
+    let lost = async |life: &TestWorker| {
         life.worker.examine().await.iter().any(|finding| finding.code == "OFFSETS_LOST")
     };
     let life = bench.life().await;
@@ -295,7 +295,7 @@ async fn task_that_fails_while_draining_still_stops() {
     let inside = bench.server.after_polled(2);
     let life = bench.life().await;
     life.api.create("a", config("shop")).await.expect(201);
-    tokio::time::timeout(PATIENCE, inside).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, inside).await.unwrap();
     let api = life.api.clone();
     let stop = tokio::spawn(async move { api.put("/connectors/a/stop").await });
     while life.api.get("/connectors/a/tasks").await.expect(200) != json!([]) {

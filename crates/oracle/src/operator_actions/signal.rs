@@ -2,7 +2,7 @@
 //! event.
 
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, Generation, OrderedWrite, Outcome, SourceOffset,
+    ActionWrite, CONNECTOR_NAME, ConnectorError, Generation, Outcome, SourceOffset,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -63,7 +63,7 @@ impl Signal {
         self.check()?;
         let signal = json!({ "id": id, "type": self.kind, "data": self.data() });
         let topics = &settings.topics;
-        let record = OrderedWrite::Record {
+        let record = ActionWrite::Record {
             topic: topics.signals.to_string(),
             key: settings.records.prefix.clone().into(),
             value: signal.to_string().into(),

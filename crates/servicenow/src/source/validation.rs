@@ -28,12 +28,12 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(4);
 const QUARTERS: i32 = 60;
 
 #[derive(Clone, Copy)]
-pub(super) struct Vetting<'a> {
+pub(super) struct TableValidator<'a> {
     pub(super) client: &'a Client,
     pub(super) table: &'a Table,
 }
 
-impl Vetting<'_> {
+impl TableValidator<'_> {
     /// Returns some rows of the table, ignoring its query. Falls back to one row if more are too
     /// large or slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {

@@ -11,7 +11,7 @@ use highwater_oracle_sim::{CommittedChange, CommittedTransaction, Definitions, Q
 use serde_json::Value;
 
 use crate::replay::edit::{Edited, Intent};
-use crate::replay::life::{self, Plan, Restart, Run};
+use crate::replay::runs::{self, Plan, Restart, Run};
 use crate::replay::settings;
 
 /// A change's identity: its commit position, which includes the thread, and its index.
@@ -86,9 +86,9 @@ fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
         let (mut expected, mut cut) = (Vec::new(), HashSet::new());
         for transaction in history.transactions {
             match owed(run, edited, &acknowledged, &transaction) {
-                Owed::Whole => expected.extend(transaction.changes),
-                Owed::Any => drop(cut.insert(name(&transaction))),
-                Owed::Nothing => {}
+                ExpectedOutcome::Whole => expected.extend(transaction.changes),
+                ExpectedOutcome::Any => drop(cut.insert(name(&transaction))),
+                ExpectedOutcome::Nothing => {}
             }
         }
         let thread = history.thread.0;
@@ -107,7 +107,7 @@ fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
 }
 
 /// The delivery expected for a transaction.
-enum Owed {
+enum ExpectedOutcome {
     Nothing,
     Whole,
     /// Any part is acceptable, because an offset edit split the transaction.
@@ -140,17 +140,17 @@ fn owed(
     edited: Option<&Edited>,
     acknowledged: &HashSet<Name>,
     transaction: &CommittedTransaction,
-) -> Owed {
+) -> ExpectedOutcome {
     let commit = transaction.commit.scn;
     let is_new = commit >= run.began && !acknowledged.contains(&name(transaction));
     match edited.map(|edited| (edited.intent, edited.scn.max(run.began))) {
         // The current SCN may still receive redo, so no step mines it.
-        _ if commit >= run.simulation.scn() => Owed::Nothing,
-        None | Some((Intent::DeliverAgain, _)) if is_new => Owed::Whole,
-        None => Owed::Nothing,
-        Some((_, scn)) if transaction.start >= scn => Owed::Whole,
-        Some((Intent::SkipForward, scn)) if commit < scn => Owed::Nothing,
-        Some(_) => Owed::Any,
+        _ if commit >= run.simulation.scn() => ExpectedOutcome::Nothing,
+        None | Some((Intent::DeliverAgain, _)) if is_new => ExpectedOutcome::Whole,
+        None => ExpectedOutcome::Nothing,
+        Some((_, scn)) if transaction.start >= scn => ExpectedOutcome::Whole,
+        Some((Intent::SkipForward, scn)) if commit < scn => ExpectedOutcome::Nothing,
+        Some(_) => ExpectedOutcome::Any,
     }
 }
 
@@ -172,7 +172,7 @@ fn definitions(run: &Run, delivered: &[Value], from: Scn) -> Result<(), String> 
 /// Checks that the journal has no chunks of ended transactions.
 fn journal(run: &Run) -> Result<(), String> {
     let mut chunks = BTreeMap::new();
-    for JournalRecord { key, value } in life::journal(&run.log) {
+    for JournalRecord { key, value } in runs::journal(&run.log) {
         match value {
             Some(_) => drop(chunks.insert(key, ())),
             None => drop(chunks.remove(&key)),

@@ -24,7 +24,7 @@ pub trait SideTopics: Send + Sync {
 
 /// An action that an operator requests.
 #[derive(Clone, Debug)]
-pub struct Order {
+pub struct OperatorAction {
     /// The action's name, such as `resnapshot`.
     pub name: String,
     /// The arguments, as a JSON object.
@@ -33,18 +33,18 @@ pub struct Order {
     pub offset: Option<SourceOffset>,
 }
 
-/// The plan for an [`Order`].
+/// The plan for an [`OperatorAction`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
     /// The writes. The worker waits for each acknowledgement before the next write.
-    pub writes: Vec<OrderedWrite>,
+    pub writes: Vec<ActionWrite>,
     /// The response to the operator, as a JSON object.
     pub answer: Value,
 }
 
 /// One write of an [`Outcome`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum OrderedWrite {
+pub enum ActionWrite {
     /// A record in a side topic.
     Record {
         /// The topic.
@@ -67,6 +67,6 @@ pub enum OrderedWrite {
 impl Outcome {
     /// Returns whether the plan writes an offset, which requires a stopped connector.
     pub fn moves_offset(&self) -> bool {
-        self.writes.iter().any(|write| matches!(write, OrderedWrite::Offset { .. }))
+        self.writes.iter().any(|write| matches!(write, ActionWrite::Offset { .. }))
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use highwater_connector::{Position, RecordKind, SourceOffset, SourceRecord, TableDescription};
 use highwater_oracle::engine::{Engine, EngineStart, JournalTopic, Stopped, Turn};
-use highwater_oracle::outlet::{Closed, Outlet};
+use highwater_oracle::outlet::{Closed, RecordOutput};
 use highwater_oracle::transaction::journal_record::JournalRecord;
 use highwater_oracle::{Code, OracleError, Scn};
-use highwater_oracle_sim::{Definition, FaultPlan, Simulation, SimulationSettings};
+use highwater_oracle_sim::{DdlStatement, FaultPlan, Simulation, SimulationSettings};
 
 use crate::replay::edit::{Edit, Edited, Intent};
 use crate::replay::settings;
@@ -97,7 +97,8 @@ pub(crate) struct Plan {
 }
 
 /// Transient errors, after which the task is restarted.
-const PASSING: [Code; 3] = [Code::TransientDatabase, Code::MiningStepRetry, Code::MiningStalled];
+const TRANSIENT_CODES: [Code; 3] =
+    [Code::TransientDatabase, Code::MiningStepRetry, Code::MiningStalled];
 /// Maximum number of starts, including restarts after transient errors.
 const MORE_STARTS: usize = 60;
 
@@ -144,16 +145,16 @@ pub(crate) struct Restart {
 
 /// An outlet that accepts records until the planned stop.
 #[derive(Clone)]
-struct Taking {
+struct LimitedCollector {
     log: Arc<Mutex<Vec<SourceRecord>>>,
     left: Arc<Mutex<usize>>,
     /// The rule for how many of this run's records count as stored.
-    storing: Storing,
+    storing: StoragePolicy,
 }
 
 /// The share of one engine run's records that is stored.
 #[derive(Clone, Copy)]
-struct Storing {
+struct StoragePolicy {
     /// Index of the run's first record in the log.
     begins: usize,
     /// Percentage of the run's records that are acknowledged.
@@ -161,7 +162,7 @@ struct Storing {
     delivery: Delivery,
 }
 
-impl Storing {
+impl StoragePolicy {
     /// Returns the length of the stored prefix of the log.
     fn end(self, log: &[SourceRecord]) -> usize {
         let Self { begins, acknowledged, delivery } = self;
@@ -184,7 +185,7 @@ impl JournalTopic for Journal {
     }
 }
 
-impl Outlet for Taking {
+impl RecordOutput for LimitedCollector {
     fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed> {
         let (mut log, mut left) = (self.log.lock().unwrap(), self.left.lock().unwrap());
         for record in records.drain(..) {
@@ -246,11 +247,12 @@ impl Run {
             }
             let stored = covered.last().map_or(0, |last| last.end);
             let acknowledged = stop.map_or(100, |stop| stop.acknowledged);
-            let storing = Storing { begins, acknowledged, delivery: plan.delivery };
+            let storing = StoragePolicy { begins, acknowledged, delivery: plan.delivery };
             let records = stop.map_or(usize::MAX, |stop| stop.records);
             let failure = self.live(plan, stored, records, storing);
             if let Some(failure) = failure {
-                let is_passing = PASSING.contains(&failure.code) && stops.len() < MORE_STARTS;
+                let is_passing =
+                    TRANSIENT_CODES.contains(&failure.code) && stops.len() < MORE_STARTS;
                 if !is_passing {
                     self.failure = Some(failure);
                     return;
@@ -294,13 +296,13 @@ impl Run {
         plan: &Plan,
         stored: usize,
         records: usize,
-        storing: Storing,
+        storing: StoragePolicy,
     ) -> Option<OracleError> {
         let folder = tempfile::tempdir().unwrap();
         let journal = Journal(journal(&self.log));
         let (offset, tables) = (self.offset(stored), descriptions(&self.log));
         let start = EngineStart { offset, tables, last_signal: None };
-        let outlet = Taking {
+        let outlet = LimitedCollector {
             storing,
             log: Arc::new(Mutex::new(std::mem::take(&mut self.log))),
             left: Arc::new(Mutex::new(records)),
@@ -334,7 +336,7 @@ impl Run {
     /// number of open transactions in the journal.
     fn turn(
         &self,
-        mut engine: Engine<Taking>,
+        mut engine: Engine<LimitedCollector>,
         plan: &Plan,
         is_last: bool,
     ) -> Result<usize, Stopped> {
@@ -369,7 +371,7 @@ impl Run {
     /// Returns true if the workload may end here. A table cannot be read as of the SCN before a DDL
     /// on it.
     fn is_readable(&self, plan: &Plan) -> bool {
-        let is_now = |ddl: &Definition| ddl.at.scn == self.simulation.scn();
+        let is_now = |ddl: &DdlStatement| ddl.at.scn == self.simulation.scn();
         self.simulation.is_readable()
             && (plan.reads == Reads::Redo || !self.simulation.definitions().iter().any(is_now))
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use highwater_connector::{
     ConnectorError, DeliveredRecord, MovePlan, MoveTarget, OffsetChange, RecordCount, Redelivery,
-    Repeats, SourceOffset,
+    RedeliveryCount, SourceOffset,
 };
 use serde_json::Value;
 
@@ -110,7 +110,7 @@ pub(crate) fn plan(
         format!("Reading starts at SCN {first}, because redo before SCN {scn} may be undelivered.")
     }));
     let order = Mutex::new(RedoOrder::default());
-    plan.again = Repeats::InLog(Box::new(move |record| {
+    plan.again = RedeliveryCount::InLog(Box::new(move |record| {
         redelivery(&to, record, &mut order.lock().unwrap_or_else(PoisonError::into_inner))
     }));
     "while the database has the redo logs from the previous position on".clone_into(&mut plan.undo);

@@ -7,7 +7,7 @@ use highwater_protocol::{
 };
 
 use crate::apache::names::Names;
-use crate::apache::normal::{Normal, plain};
+use crate::apache::normalize::{Normal, plain};
 
 plain! { HeartbeatResponse SyncGroupResponse OffsetCommitResponse OffsetDeleteResponse }
 

@@ -3,7 +3,7 @@
 
 /// The state of a change after undo rows were applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum UndoState {
     /// The change was not undone.
     Stands,
     /// The change is kept as an update whose large objects are unavailable. It cannot be undone
@@ -15,7 +15,7 @@ pub(super) enum Fate {
 
 /// The undo state of each change of a transaction, by index.
 #[derive(Debug, Default)]
-pub(super) struct Fates {
+pub(super) struct UndoStates {
     /// Bitmap with 32 changes per word. Changes beyond its end were not undone.
     words: Vec<u64>,
     removed: u64,
@@ -24,14 +24,14 @@ pub(super) struct Fates {
 
 const CHANGES: u64 = 32;
 
-impl Fates {
+impl UndoStates {
     /// Returns the state of a change.
-    pub(super) fn get(&self, number: u64) -> Fate {
+    pub(super) fn get(&self, number: u64) -> UndoState {
         let word = self.words.get((number / CHANGES) as usize).copied().unwrap_or_default();
         match word >> shift(number) & 0b11 {
-            0 => Fate::Stands,
-            1 => Fate::Downgraded,
-            _ => Fate::Removed,
+            0 => UndoState::Stands,
+            1 => UndoState::Downgraded,
+            _ => UndoState::Removed,
         }
     }
 
@@ -43,7 +43,7 @@ impl Fates {
 
     /// Marks an intact or downgraded change as removed.
     pub(super) fn remove(&mut self, number: u64) {
-        self.downgraded -= u64::from(self.get(number) == Fate::Downgraded);
+        self.downgraded -= u64::from(self.get(number) == UndoState::Downgraded);
         *self.word(number) |= 0b10 << shift(number);
         self.removed += 1;
     }
@@ -82,8 +82,8 @@ mod tests {
 
     #[test]
     fn undo_states_are_tracked_by_change_index() {
-        let mut fates = Fates::default();
-        assert_eq!((fates.get(1_000_000), fates.memory()), (Fate::Stands, 0));
+        let mut fates = UndoStates::default();
+        assert_eq!((fates.get(1_000_000), fates.memory()), (UndoState::Stands, 0));
         for number in [0, 31, 32, 70] {
             fates.remove(number);
         }
@@ -91,9 +91,9 @@ mod tests {
         fates.downgrade(34);
         fates.remove(34);
         let gone: Vec<u64> =
-            (0..100).filter(|&number| fates.get(number) == Fate::Removed).collect();
+            (0..100).filter(|&number| fates.get(number) == UndoState::Removed).collect();
         assert_eq!(gone, [0, 31, 32, 34, 70]);
-        assert_eq!(fates.get(33), Fate::Downgraded);
+        assert_eq!(fates.get(33), UndoState::Downgraded);
         assert_eq!((fates.removed(), fates.downgraded()), (5, 1));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, OffsetChange, OffsetVerdict, OrderedWrite, Outcome,
+    ActionWrite, CONNECTOR_NAME, ConnectorError, ErrorKind, OffsetChange, OffsetDecision, Outcome,
     SourceOffset,
 };
 use serde::Deserialize;
@@ -90,11 +90,11 @@ impl OffsetMove {
         &self,
         settings: &Settings,
         stored: &Position,
-        verdict: OffsetVerdict,
+        verdict: OffsetDecision,
     ) -> Result<Outcome, ConnectorError> {
         let offset = match verdict {
-            OffsetVerdict::Accepted(offset) => offset.unwrap_or_default(),
-            OffsetVerdict::Refused { what, remedy } => {
+            OffsetDecision::Accepted(offset) => offset.unwrap_or_default(),
+            OffsetDecision::Refused { what, remedy } => {
                 return Err(refused(what, remedy.replace("a resume_scn", "an SCN")));
             }
         };
@@ -107,11 +107,11 @@ impl OffsetMove {
             "from_scn": from.to_string(), "to_scn": to.to_string(), "forgotten": forgotten,
             "offset": offset, "means": moved.explain(),
         });
-        let stored = OrderedWrite::Offset { offset, reason: self.reason.clone() };
+        let stored = ActionWrite::Offset { offset, reason: self.reason.clone() };
         Ok(Outcome { writes: vec![stored, self.trace(settings, from, to, &forgotten)], answer })
     }
 
-    fn trace(&self, settings: &Settings, from: Scn, to: Scn, forgotten: &[String]) -> OrderedWrite {
+    fn trace(&self, settings: &Settings, from: Scn, to: Scn, forgotten: &[String]) -> ActionWrite {
         let details = vec![
             ("from_scn", from.to_string()),
             ("to_scn", to.to_string()),
@@ -123,7 +123,7 @@ impl OffsetMove {
         let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         let event = OpsEvent::new(OpsKind::OffsetsSet, details);
         let (key, value) = event.encode(&settings.records.prefix, Some(to), now_ms);
-        OrderedWrite::Record { topic: settings.topics.ops.to_string(), key, value }
+        ActionWrite::Record { topic: settings.topics.ops.to_string(), key, value }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests of operator actions and reports, and of offsets written by the Kafka Connect connector.
 
-use highwater_connector::{Order, OrderedWrite, Outcome, SideTopics};
+use highwater_connector::{ActionWrite, OperatorAction, Outcome, SideTopics};
 use highwater_oracle::position::Position;
 use highwater_oracle::{LogPlace, LogQuery, RedoLog, RedoThread, Scn};
 
@@ -19,13 +19,13 @@ impl SideTopics for Stored {
 }
 
 /// A database with a history, its archived logs, and a connector.
-struct Desk {
+struct ConnectorFixture {
     simulation: Simulation,
     logs: Vec<RedoLog>,
     bench: Bench,
 }
 
-impl Desk {
+impl ConnectorFixture {
     fn new(settings: SimulationSettings) -> Self {
         let simulation = Simulation::at(settings, 3_000);
         let all = LogQuery { from: Scn(0), to: Scn::MAX, destination: 1, with_online: false };
@@ -58,7 +58,8 @@ impl Desk {
         mut arguments: Value,
     ) -> Result<Outcome, ConnectorError> {
         arguments["reason"] = json!("a test");
-        let order = Order { name: name.to_owned(), arguments, offset: Some(offset.clone()) };
+        let order =
+            OperatorAction { name: name.to_owned(), arguments, offset: Some(offset.clone()) };
         self.bench.connector.order(&self.bench.config, &order).await.map(Option::unwrap)
     }
 
@@ -79,15 +80,15 @@ fn offset(fields: Value) -> SourceOffset {
 
 fn moved(outcome: &Outcome) -> Option<SourceOffset> {
     outcome.writes.iter().find_map(|write| match write {
-        OrderedWrite::Offset { offset, .. } => Some(offset.clone()),
-        OrderedWrite::Record { .. } => None,
+        ActionWrite::Offset { offset, .. } => Some(offset.clone()),
+        ActionWrite::Record { .. } => None,
     })
 }
 
 fn places(outcome: &Outcome) -> Vec<&str> {
     let places = outcome.writes.iter().map(|write| match write {
-        OrderedWrite::Offset { .. } => "offset",
-        OrderedWrite::Record { topic, .. } => topic,
+        ActionWrite::Offset { .. } => "offset",
+        ActionWrite::Record { topic, .. } => topic,
     });
     places.collect()
 }
@@ -98,7 +99,7 @@ async fn listed_log_that_cannot_be_opened_counts_as_missing() {
     let of_two = SimulationSettings { threads: 2, ..plain.clone() };
     let in_pdb = SimulationSettings { pdbs: 1, is_in_pdb: true, ..plain.clone() };
     for settings in [plain, of_two, in_pdb] {
-        let desk = Desk::new(settings);
+        let desk = ConnectorFixture::new(settings);
         desk.set(7, 1, json!({})).await.unwrap();
         desk.lose(2);
         desk.lose(4);
@@ -112,7 +113,7 @@ async fn listed_log_that_cannot_be_opened_counts_as_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forget_released_does_not_permit_a_forward_move() {
-    let desk = Desk::new(SimulationSettings::seeded(3));
+    let desk = ConnectorFixture::new(SimulationSettings::seeded(3));
     let left =
         async |more| desk.set(5, 2, more).await.unwrap().text("released_xids").map(str::to_owned);
     assert_eq!(left(json!({})).await.as_deref(), Some("0:1.2.3,0:4.5.6"));
@@ -127,7 +128,7 @@ async fn forget_released_does_not_permit_a_forward_move() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resnapshot_skips_a_gap_only_for_all_tables_or_with_allow_skip() {
-    let desk = Desk::new(SimulationSettings::seeded(3));
+    let desk = ConnectorFixture::new(SimulationSettings::seeded(3));
     let table = desk.simulation.tables_now().into_keys().next().unwrap().to_string();
     let (stored, one) = (desk.at(1), json!({ "tables": [table.to_lowercase()] }));
     let plain = desk.order("resnapshot", &stored, one.clone()).await.unwrap();
@@ -148,13 +149,13 @@ async fn resnapshot_skips_a_gap_only_for_all_tables_or_with_allow_skip() {
 
 #[tokio::test]
 async fn signals_are_rejected_before_the_first_offset_is_stored() {
-    let Desk { bench, .. } = Desk::new(SimulationSettings::seeded(3));
+    let ConnectorFixture { bench, .. } = ConnectorFixture::new(SimulationSettings::seeded(3));
     let asked = [
         ("resnapshot", json!({ "all": true, "reason": "a test" })),
         ("signal", json!({ "type": "log-state" })),
     ];
     for (name, arguments) in asked {
-        let order = Order { name: name.to_owned(), arguments, offset: None };
+        let order = OperatorAction { name: name.to_owned(), arguments, offset: None };
         let refusal = bench.connector.order(&bench.config, &order).await.unwrap_err();
         assert!(refusal.to_string().contains("not stored an offset yet"), "{refusal}");
     }
@@ -162,7 +163,7 @@ async fn signals_are_rejected_before_the_first_offset_is_stored() {
 
 #[tokio::test]
 async fn resnapshot_is_rejected_while_a_transaction_from_the_gap_is_open() {
-    let desk = Desk::new(SimulationSettings::seeded(3));
+    let desk = ConnectorFixture::new(SimulationSettings::seeded(3));
     let open = desk.simulation.open_now()[0].key;
     // Switch logs until no online log contains the transaction's changes.
     (0..4).for_each(|_| desk.simulation.switch_log(RedoThread(1)));
@@ -176,7 +177,7 @@ async fn resnapshot_is_rejected_while_a_transaction_from_the_gap_is_open() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resnapshot_queues_after_a_running_one_or_replaces_it_after_a_gap() {
-    let desk = Desk::new(SimulationSettings::seeded(3));
+    let desk = ConnectorFixture::new(SimulationSettings::seeded(3));
     let (mut stored, all) = (desk.at(1), json!({ "all": true, "allow_skip": true }));
     stored.set("snapshot", r#"{"v":1,"complete":false,"tables":{}}"#);
     let follows = desk.order("resnapshot", &stored, all.clone()).await.unwrap();

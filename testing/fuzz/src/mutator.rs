@@ -6,7 +6,7 @@
 
 /// A SplitMix64 generator. A seed gives the same sequence on every machine.
 #[derive(Clone, Debug)]
-pub struct Chance(u64);
+pub struct Mutator(u64);
 
 /// Boundary values of the integer types, and values that are special in the fuzzed formats.
 const EDGES: [u64; 14] = [
@@ -37,7 +37,7 @@ const VARINTS: [&[u8]; 4] = [
 /// Maximum size of a mutated input, in bytes.
 const LONGEST: usize = 64 << 10;
 
-impl Chance {
+impl Mutator {
     /// Creates a generator from a seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)

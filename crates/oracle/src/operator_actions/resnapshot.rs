@@ -35,7 +35,7 @@ pub(super) struct Resnapshot {
 }
 
 /// The database state needed to plan a resnapshot.
-struct Found {
+struct DatabaseState {
     captured: BTreeSet<String>,
     /// Whether redo that the stored position needs is gone.
     has_gap: bool,
@@ -43,7 +43,7 @@ struct Found {
     open: Vec<OpenTransaction>,
 }
 
-impl Found {
+impl DatabaseState {
     fn ask(
         session: &mut dyn Session,
         settings: &Settings,
@@ -119,7 +119,8 @@ impl Resnapshot {
     ) -> Result<Outcome, ConnectorError> {
         has_reason(&self.reason)?;
         let stored = offset.map(Position::read).transpose()?;
-        let ask = |session: &mut dyn Session| Found::ask(session, settings, stored.as_ref());
+        let ask =
+            |session: &mut dyn Session| DatabaseState::ask(session, settings, stored.as_ref());
         let (_, found) = session_factory::ask(sessions, settings, ask)?;
         self.decide(settings, stored, &found)
     }
@@ -128,7 +129,7 @@ impl Resnapshot {
         &self,
         settings: &Settings,
         stored: Option<Position>,
-        found: &Found,
+        found: &DatabaseState,
     ) -> Result<Outcome, ConnectorError> {
         let tables = self.tables(found)?;
         let mut outcome = self.signal(&tables).outcome(settings)?;
@@ -157,7 +158,7 @@ impl Resnapshot {
         Ok(outcome)
     }
 
-    fn tables(&self, found: &Found) -> Result<BTreeSet<String>, ConnectorError> {
+    fn tables(&self, found: &DatabaseState) -> Result<BTreeSet<String>, ConnectorError> {
         match self.all {
             true if found.captured.is_empty() => Err(invalid(
                 "the connector does not capture any tables",
@@ -180,7 +181,7 @@ impl Resnapshot {
         &self,
         end: Scn,
         tables: &BTreeSet<String>,
-        found: &Found,
+        found: &DatabaseState,
     ) -> Result<(), ConnectorError> {
         let open = found.open.iter().filter(|open| open.start < end).map(|open| open.key);
         let losses = [

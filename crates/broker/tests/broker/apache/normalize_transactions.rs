@@ -7,7 +7,7 @@ use highwater_protocol::{
 };
 
 use crate::apache::names::{Names, clock};
-use crate::apache::normal::{Normal, plain};
+use crate::apache::normalize::{Normal, plain};
 
 plain! { AddOffsetsToTxnResponse TxnOffsetCommitResponse }
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::crash::ledger::{Ledger, Name, Outcome, Record, Transaction, View};
-use crate::crash::reading::Found;
-use crate::crash::topics::{AGED, COMPACTED, COPIES, Place, SOURCE};
+use crate::crash::reading::LogContents;
+use crate::crash::topics::{AGED, COMPACTED, COPIES, PartitionId, SOURCE};
 
 /// The final contents of the log, at both isolation levels.
 #[derive(Clone)]
 pub struct Ending {
-    pub committed: Found,
-    pub uncommitted: Found,
+    pub committed: LogContents,
+    pub uncommitted: LogContents,
 }
 
 struct Judge<'a> {
@@ -19,7 +19,7 @@ struct Judge<'a> {
     ending: &'a Ending,
     /// The ids of all records that a `read_committed` reader ever received.
     shown: BTreeSet<Arc<str>>,
-    newest: BTreeMap<(Place, u64), i64>,
+    newest: BTreeMap<(PartitionId, u64), i64>,
     faults: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ pub fn judge(ledger: &Ledger, ending: &Ending) -> Vec<String> {
     judge.faults
 }
 
-fn shown(ledger: &Ledger, committed: &Found) -> BTreeSet<Arc<str>> {
+fn shown(ledger: &Ledger, committed: &LogContents) -> BTreeSet<Arc<str>> {
     let there = committed.records.values().flat_map(BTreeMap::values);
     let mut shown: BTreeSet<Arc<str>> = there.map(|record| Arc::clone(&record.id)).collect();
     for (place, offsets) in ledger.seen.get(&View::Committed).into_iter().flatten() {
@@ -51,7 +51,7 @@ fn shown(ledger: &Ledger, committed: &Found) -> BTreeSet<Arc<str>> {
     shown
 }
 
-fn newest(committed: &Found) -> BTreeMap<(Place, u64), i64> {
+fn newest(committed: &LogContents) -> BTreeMap<(PartitionId, u64), i64> {
     let mut newest = BTreeMap::new();
     for (place, records) in &committed.records {
         for (offset, record) in records {
@@ -74,7 +74,7 @@ impl Judge<'_> {
 
     /// Returns true if a committed record may have been removed by retention, or by compaction
     /// because a later record has its key.
-    fn may_be_gone(&self, place: Place, offset: i64, record: &Record) -> bool {
+    fn may_be_gone(&self, place: PartitionId, offset: i64, record: &Record) -> bool {
         if place.0 == AGED.name {
             return offset < self.ending.committed.ranges[&place].low;
         }
@@ -82,7 +82,7 @@ impl Judge<'_> {
         place.0 == COMPACTED.name && newest.is_some_and(|newest| *newest > offset)
     }
 
-    fn is_there(&self, place: Place, offset: i64) -> bool {
+    fn is_there(&self, place: PartitionId, offset: i64) -> bool {
         self.ending.committed.records[&place].contains_key(&offset)
     }
 
@@ -111,7 +111,7 @@ impl Judge<'_> {
 
     fn each_record_is_there_once_and_in_order(&mut self) {
         let ending = self.ending;
-        let mut places: BTreeMap<&str, (Place, i64)> = BTreeMap::new();
+        let mut places: BTreeMap<&str, (PartitionId, i64)> = BTreeMap::new();
         for (place, records) in &ending.uncommitted.records {
             let mut last: BTreeMap<&str, u64> = BTreeMap::new();
             for (offset, record) in records {
@@ -187,7 +187,7 @@ impl Judge<'_> {
         }
     }
 
-    fn nothing_shown_is_lost(&mut self, view: View, place: Place, found: &Found) {
+    fn nothing_shown_is_lost(&mut self, view: View, place: PartitionId, found: &LogContents) {
         let ledger = self.ledger;
         let seen = ledger.seen.get(&view).and_then(|places| places.get(&place));
         for offset in seen.into_iter().flatten() {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{OffsetChange, OffsetVerdict};
+use highwater_connector::{OffsetChange, OffsetDecision};
 
 use super::offset_change::verdict;
 use super::{Available, Position};
@@ -24,7 +24,7 @@ pub fn check(
     session: &mut dyn Session,
     settings: &MiningSettings,
     change: &OffsetChange,
-) -> Result<OffsetVerdict, MiningError> {
+) -> Result<OffsetDecision, MiningError> {
     check_move(session, settings, change, change.allow_skip)
 }
 
@@ -34,10 +34,10 @@ pub(crate) fn check_move(
     settings: &MiningSettings,
     change: &OffsetChange,
     may_advance: bool,
-) -> Result<OffsetVerdict, MiningError> {
+) -> Result<OffsetDecision, MiningError> {
     let mut available = Available::ask(session, settings)?;
     // The SCN from which redo is needed is known only after the edit has been completed.
-    if let OffsetVerdict::Accepted(Some(offset)) = verdict(change, may_advance, &available) {
+    if let OffsetDecision::Accepted(Some(offset)) = verdict(change, may_advance, &available) {
         available.open_logs(session, settings, Position::read(&offset)?.lanes.lowest().scn)?;
     }
     Ok(verdict(change, may_advance, &available))

@@ -50,7 +50,7 @@ impl State {
 
 /// A connector's state, with the reason.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Verdict {
+pub(super) struct ConnectorAssessment {
     pub(super) state: State,
     pub(super) sentence: String,
     pub(super) since: Option<String>,
@@ -90,7 +90,11 @@ fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -
 }
 
 /// Returns the connector's verdict, based on the worst state of the connector and its tasks.
-pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp) -> Verdict {
+pub(super) fn decide(
+    connector: &ConnectorSummary,
+    trend: Trend,
+    now: Timestamp,
+) -> ConnectorAssessment {
     let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
     // A task's verdict wins a tie, because it has the details.
     let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
@@ -106,7 +110,7 @@ pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp)
         (None, _) => of_part(State::Waiting, own),
         (_, Some(task)) => of_part(State::Snapshot, task),
         (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
-        (Some(task), _) if only_skips(connector, now) => Verdict {
+        (Some(task), _) if only_skips(connector, now) => ConnectorAssessment {
             sentence: format!(
                 "Skipping bad records and delivering none; {} skipped so far",
                 connector.skipped
@@ -116,7 +120,10 @@ pub(super) fn decide(connector: &ConnectorSummary, trend: Trend, now: Timestamp)
         (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
             let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
             let verdict = of_part(State::Idle, task);
-            Verdict { since: last.map(|at| at.to_string()).or(verdict.since.clone()), ..verdict }
+            ConnectorAssessment {
+                since: last.map(|at| at.to_string()).or(verdict.since.clone()),
+                ..verdict
+            }
         }
         _ => moving(trend, lag_seconds(connector, now)),
     }
@@ -139,7 +146,7 @@ fn trouble(part: &Value) -> Option<State> {
     }
 }
 
-fn of_part(state: State, part: &Value) -> Verdict {
+fn of_part(state: State, part: &Value) -> ConnectorAssessment {
     let own = &part["highwater"];
     let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
     let cause = cause.unwrap_or(&Value::Null);
@@ -154,7 +161,7 @@ fn of_part(state: State, part: &Value) -> Verdict {
         _ => capitalized(own["activity"].as_str().unwrap_or("The state is unknown")),
     };
     let since = [&cause["since"], &own["unconfirmed_since"], &own["since"]];
-    Verdict {
+    ConnectorAssessment {
         state,
         sentence,
         since: since.into_iter().find_map(Value::as_str).map(str::to_owned),
@@ -162,7 +169,7 @@ fn of_part(state: State, part: &Value) -> Verdict {
     }
 }
 
-fn moving(trend: Trend, lag: Option<f64>) -> Verdict {
+fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
     let pace =
         trend.rate.filter(|rate| *rate > 0.0).map(|rate| format!(" at {}", units::rate(rate)));
     let behind = lag.map(|lag| format!(", {} behind", units::duration(lag)));
@@ -176,7 +183,7 @@ fn moving(trend: Trend, lag: Option<f64>) -> Verdict {
     };
     let (pace, behind) = (pace.unwrap_or_default(), behind.unwrap_or_default());
     let sentence = format!("Delivering records{pace}{behind}{outlook}");
-    Verdict { state, sentence, since: None, error: Value::Null }
+    ConnectorAssessment { state, sentence, since: None, error: Value::Null }
 }
 
 /// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
