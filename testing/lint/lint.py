@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs ruff, mypy and shellcheck on the scripts that were added after release 46d8793.
+"""Runs ruff, mypy and shellcheck on the scripts that were added after release 0.1.0.
 
     lint.py [WORK_TREE]
 

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
     use crate::position::{Offset, Partial};
 
-    /// Commit e3ca52d6 wrote the fixture. Its state topic belongs to the offset `in_snapshot`.
+    /// Version 0.2.0 wrote the fixture. Its state topic belongs to the offset `in_snapshot`.
     #[test]
     fn the_first_stored_form_opens_whole() {
         let fixture: Value =
