@@ -451,7 +451,7 @@ impl Engine {
         let sweeps = removal == Removal::Tombstones && has_key;
         let was_delivered = !job.is_first || job.is_returning;
         if is_last && !has_key && was_delivered && self.settings.skipped.delete {
-            self.warn(repeated_rows(name));
+            self.warn(repeated_rows(&name));
         }
         self.state
             .change_job(&name, |stored| *stored = Job { intent: None, is_read: is_last, ..job });
