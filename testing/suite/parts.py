@@ -73,6 +73,11 @@ def on_mysql(name: str, release: str, command: Sequence[str]) -> Part:
     return Part(name, partial(servers.test_on_mysql, release, command, REPOSITORY), full=True)
 
 
+def on_postgres(name: str, release: str, command: Sequence[str]) -> Part:
+    """Returns a part of the full tier that runs a command against a release of PostgreSQL."""
+    return Part(name, partial(servers.test_on_postgres, release, command, REPOSITORY), full=True)
+
+
 # These need no build.
 STATIC = [
     commands("format", ["cargo", "fmt", "--all", "--check"]),
@@ -117,7 +122,7 @@ BUILT = [
     commands("remedies/mysql", remedies("test_mysql.Running")),
     commands("remedies/postgres", remedies("test_postgres.Running")),
     commands("remedies/worker", remedies("test_worker")),
-    commands("remedies/sql-sink", remedies("test_sql_sink_errors"), full=True),
+    on_postgres("remedies/sql-sink", "15", remedies("test_sql_sink_errors")),
     commands("sql-sink/postgres", [*unit_tests("sql_sink"), "-k", ".Postgres."]),
     commands("sql-sink/mariadb", [*unit_tests("sql_sink"), "-k", ".MySql."]),
     on_mysql("sql-sink/mysql-8.4", "8.4", [*unit_tests("sql_sink"), "-k", ".MySql."]),
@@ -141,7 +146,8 @@ BUILT = [
     commands("remedies/mysql-setup", remedies("test_mysql.Setup"), full=True),
     commands("remedies/oracle", remedies("test_oracle"), full=True),
     commands("remedies/postgres-server", remedies("test_postgres_server"), full=True),
-    commands("remedies/postgres-setup", remedies("test_postgres.Setup"), full=True),
+    # Some of these errors need PostgreSQL 15, and one occurs only before 17.
+    on_postgres("remedies/postgres-setup", "15", remedies("test_postgres.Setup")),
     commands("remedies/servicenow", remedies("test_servicenow"), full=True),
     Part("demo-damage", partial(demos.passes_and_notices_damage, prefix=""), full=True),
     Part("nosuppress", demos.fails_without_suppression, full=True),

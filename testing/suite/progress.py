@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from runner import REPOSITORY, Result
-from skips import Skip
+from skips import Skip, assigned_part
 
 
 @dataclass
@@ -43,10 +43,10 @@ class Progress:
         return progress
 
     def record(self, result: Result, revision: str) -> None:
-        """Stores the outcome of a part. A failed part is forgotten, so that it runs again."""
+        """Stores the outcome of a part. One that failed, or skipped a test that no part runs, will run again."""
         with self.lock:
             self.parts.pop(result.name, None)
-            if not result.failed:
+            if not result.failed and all(assigned_part(result.name, skip) for skip in result.skips):
                 self.parts[result.name] = PassedPart(revision, result.passed, result.seconds, result.skips)
             self.save()
 

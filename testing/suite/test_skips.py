@@ -80,7 +80,7 @@ class Skips(unittest.TestCase):
 class Resuming(unittest.TestCase):
     def setUp(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
-        self.ran, self.broken = [], {"b"}
+        self.ran, self.broken, self.incomplete = [], {"b"}, set()
         self.enterContext(mock.patch.object(run, "PROGRESS", Path(folder, "progress.json")))
         self.enterContext(mock.patch.multiple(run.parts, BUILT=[], STATIC=[Part(name, self.work) for name in "abc"]))
         self.enterContext(mock.patch.multiple(rust, build_tests=list, demo_needs_no_second_build=id))
@@ -90,6 +90,8 @@ class Resuming(unittest.TestCase):
     def work(self, result):
         self.ran.append((result.name, os.environ["HW_SEED"]))
         result.check(result.name not in self.broken, "broken")
+        if result.name in self.incomplete:
+            result.skip("one test", "no server")
 
     def full(self, **variables):
         self.ran.clear()
@@ -107,6 +109,13 @@ class Resuming(unittest.TestCase):
         self.assertEqual(self.ran, [("b", seed)])
         self.full()
         self.assertEqual(len(self.ran), 3)
+
+    def test_a_part_that_skipped_a_test_runs_again(self):
+        self.broken, self.incomplete = set(), {"c"}
+        self.assertEqual(self.full(), "3 passed, 0 failed, 1 skipped")
+        self.incomplete.clear()
+        self.assertEqual(self.full(RESUME="1"), "3 passed, 0 failed, 0 skipped")
+        self.assertEqual([name for name, _ in self.ran], ["c"])
 
     def test_a_missing_record_or_another_seed_is_an_error(self):
         with self.assertRaisesRegex(ValueError, "no run to resume"):
