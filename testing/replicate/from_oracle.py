@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any
 
 from engines import Engine
-from replication import SINK, Replication
+from replication import SINK, SINK_SETTINGS, Replication
 
 # isort: split
 # Importing engines has put these on the path.
@@ -105,7 +105,7 @@ class FromOracle(Replication):
         self.server.rest("POST", "/connectors", {"name": NAME, "config": source})
         self.wait_for("the snapshot is complete", lambda: self.is_snapshot_complete(len(KEYS)), every=0.3)
         sink = {"connector.class": "SqlSink", "topics": NAME, "connection.url": self.target.url()}
-        self.server.rest("POST", "/connectors", {"name": SINK, "config": sink})
+        self.server.rest("POST", "/connectors", {"name": SINK, "config": sink | SINK_SETTINGS})
         write_books(self.tool, self.database.folder, self.folder)
         rows = sum(map(len, self.source_tables("first").values()))
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 import shop
 from clients import Reader, Writer
 from engines import Engine
-from replication import SINK, Replication
+from replication import SINK, SINK_SETTINGS, Replication
 from transactions import AUDITED_AFTER, DURING_SNAPSHOT, Planner
 
 # isort: split
@@ -50,7 +50,8 @@ class FromShop(Replication):
         say("Running highwater replicate, with kill -9 of Highwater while the snapshot is copied")
         self.writer.start()
         urls = (self.source.url(), self.target.url())
-        done = self.cli("replicate", *urls, "--name", NAME, "--tables", TABLES, "--detach")
+        settings = [f"--sink-set={key}={value}" for key, value in SINK_SETTINGS.items()]
+        done = self.cli("replicate", *urls, "--name", NAME, "--tables", TABLES, *settings, "--detach")
         if done.returncode:
             raise RuntimeError(f"highwater replicate failed:\n{done.stdout}")
         self.writer.limit = lambda: DURING_SNAPSHOT

@@ -24,6 +24,8 @@ from demo import NAME, detail, say, see_console
 from server import Server
 
 SINK = f"{NAME}-sink"
+# Triggers record the target's history, so they must also see the rows that a truncate removes.
+SINK_SETTINGS = {"cleanup.cascade.enabled": "true"}
 # Only a run that fails waits this long.
 TIMEOUT = 300
 MOST_FURTHER_KILLS = 12
