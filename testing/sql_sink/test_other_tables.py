@@ -26,6 +26,10 @@ class Linked(SinkTest):
     def snapshot(self, table):
         self.highwater("snapshot", f"{self.name}-source", f"public.{table}")
 
+    def warning(self, text):
+        """Waits for a warning, because the status follows the target's rows with a delay."""
+        return self.wait(f"the warning {text!r}", lambda: text in (found := self.fact("warnings") or "") and found)
+
     def restart(self):
         self.stop()
         self.resume()
@@ -138,7 +142,7 @@ class Behaviour:
         self.resume()
         self.settle()
         self.restart()
-        self.assertIn("parent was dropped in the target", self.fact("warnings") or "")
+        self.warning("parent was dropped in the target")
         self.stop()
         self.target("DROP TABLE parent")
         self.snapshot("parent")
@@ -156,8 +160,7 @@ class Behaviour:
         self.snapshot("parent")
         self.shows("SELECT id FROM parent", "2", "3", "3")
         self.restart()
-        warning = self.fact("warnings") or ""
-        self.assertIn("parent was dropped in the target", warning)
+        warning = self.warning("parent was dropped in the target")
         self.target(warning.partition("then run ")[2])
         self.wait("the warning ends", lambda: not self.fact("warnings"))
 
@@ -169,7 +172,7 @@ class Behaviour:
         self.source("UPDATE bag SET n = 2")
         self.settle()
         self.restart()
-        self.assertIn("could not be applied completely", self.fact("warnings") or "")
+        self.warning("could not be applied completely")
         self.snapshot("bag")
         self.shows("SELECT n FROM bag", "2")
         self.wait("the warning ends", lambda: not self.fact("warnings"))

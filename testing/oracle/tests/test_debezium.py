@@ -114,7 +114,6 @@ class Debezium(PipelineTest):
             "snapshot.include.collection.list": "PDB1.SHOP.ORDERS,SHOP.MISSPELT",
             "snapshot.select.statement.overrides": "SHOP.ORDERS",
             "snapshot.select.statement.overrides.SHOP.ORDERS": f"SELECT * FROM SHOP.ORDERS WHERE ID < {ids[5]}",
-            "cdc.snapshot.select.override.SHOP.GONE": "ID > 1",
             "signal.enabled.channels": "kafka",
             "signal.kafka.topic": "signals",
             "notification.enabled.channels": "sink",
@@ -122,7 +121,7 @@ class Debezium(PipelineTest):
             "heartbeat.interval.ms": "100",
             "heartbeat.action.query": "SELECT 1 FROM NO_SUCH_TABLE",
         }
-        imported = self.take_over(keys, "--no-offset")
+        imported = self.take_over(keys, "--no-offset", "--set", "cdc.snapshot.select.override.SHOP.GONE=ID > 1")
         self.assertEqual(imported.returncode, 0, imported.stderr)
 
         def completed():
