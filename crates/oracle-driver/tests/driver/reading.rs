@@ -156,7 +156,12 @@ pub(crate) fn table(
         session.table_rows(&read, &mut take)?;
         if all.len() == before {
             let spelt = |values: &[ColumnValue]| {
-                format!("{values:?}").replace("\"0.", "\".").replace("\"-0.", "\"-.")
+                let text = format!("{values:?}").replace("\"0.", "\".").replace("\"-0.", "\"-.");
+                // The driver's signed date masks print a space before a year of the common era.
+                let unsigned = |text: String, digit: u8| {
+                    text.replace(&format!("\" {digit}"), &format!("\"{digit}"))
+                };
+                (0..10).fold(text, unsigned)
             };
             let mut all: Vec<_> = all.iter().map(|row| spelt(&row.values)).collect();
             all.sort();
