@@ -211,6 +211,14 @@ class Postgres(Behaviour, Linked):
         self.copy_parent()
         self.assertEqual(self.target("TABLE other").split(), ["9"])
 
+    def test_a_trigger_is_suspended_although_an_insert_has_taken_its_lock(self):
+        self.target(f"""{PARENT} INSERT INTO parent VALUES (9, 'stale'); CREATE TABLE other AS SELECT 9;
+            CREATE FUNCTION refresh() RETURNS trigger LANGUAGE plpgsql AS
+                $$ BEGIN TRUNCATE other; INSERT INTO other SELECT 9 WHERE TG_OP = 'INSERT'; RETURN NULL; END $$;
+            CREATE TRIGGER refresh AFTER INSERT OR DELETE ON parent FOR EACH ROW EXECUTE FUNCTION refresh()""")
+        self.copy_parent()
+        self.assertEqual(self.target("TABLE other").split(), ["9"])
+
     def test_a_new_inheriting_table_is_kept(self):
         self.copy_parent()
         self.target("CREATE TABLE archive () INHERITS (parent); INSERT INTO archive VALUES (1), (9)")

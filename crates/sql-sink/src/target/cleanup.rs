@@ -92,7 +92,8 @@ const CHANGED_ROWS: &str =
         sum(n_tup_upd + n_tup_del + CASE WHEN is_own THEN 0 ELSE n_tup_ins END)
     FROM (SELECT *, relid IN (TABLE own) AS is_own FROM pg_catalog.pg_stat_xact_user_tables
         WHERE n_tup_ins + n_tup_upd + n_tup_del > 0 AND schemaname !~ '^pg_temp') counted GROUP BY 1
-    UNION ALL SELECT 'lock on ' || relation, 1 FROM pg_catalog.pg_locks
+    UNION ALL SELECT CASE WHEN relation IN (TABLE tree) OR starts_with(relname, 'highwater_')
+            THEN 'own lock on ' ELSE 'lock on ' END || relation, 1 FROM pg_catalog.pg_locks
         JOIN pg_catalog.pg_class c ON c.oid = relation
     WHERE pid = pg_backend_pid() AND relpersistence <> 't'
         AND (relkind::text, mode) IN (('r', 'AccessExclusiveLock'), ('f', 'RowExclusiveLock'))";
@@ -215,7 +216,11 @@ impl Target {
             let count = count.saturating_sub(before.get(table).copied().unwrap_or(0));
             if table.is_empty() { !cleanup.empties && count > rows } else { count > 0 }
         });
-        let unmeasured = links.iter().find(|link| link.is_unmeasured && rows > 0);
+        // A lock that the transaction already holds cannot show that a trigger or rule took it again.
+        let holds_lock = before.keys().any(|name| name.starts_with("lock on "));
+        let is_unmeasured =
+            |link: &&Link| link.is_unmeasured || holds_lock && link.reaches.is_empty();
+        let unmeasured = links.iter().find(is_unmeasured).filter(|_| rows > 0);
         let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
         let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
         match measured.or_else(indirect).filter(|_| !changed.is_empty()).or(unmeasured) {
