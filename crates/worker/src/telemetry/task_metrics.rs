@@ -152,6 +152,8 @@ pub(crate) struct TaskMetrics {
     pub(crate) record_failures: Count,
     /// Failed records that were skipped.
     pub(crate) skipped: Count,
+    /// The skipped records that had reached the sink, which therefore confirms them.
+    pub(crate) skipped_by_sink: Count,
     /// The Unix time in milliseconds at which a sink last skipped a record.
     pub(crate) last_skipped: Level,
     /// The Unix time in milliseconds at which a sink's target last confirmed a record that was not skipped.

@@ -78,11 +78,26 @@ pub(super) fn facts<'a>(
     tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
 }
 
-/// Returns true if a sink has skipped all its recent records. That is not progress (rule U7).
-fn only_skips(connector: &ConnectorSummary, now: Timestamp) -> bool {
-    let is_recent = |at: i64| now.as_millisecond() - at < RECENT_MS;
-    connector.last_skipped_ms.is_some_and(is_recent)
-        && !connector.last_written_ms.is_some_and(is_recent)
+/// Returns the time of a sink's last skip, if its target has taken no record since then or recently.
+fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64> {
+    let is_followed = |skipped: &i64| {
+        let from = (*skipped).min(now.as_millisecond() - RECENT_MS);
+        connector.last_written_ms.is_some_and(|written| written >= from)
+    };
+    connector.last_skipped_ms.filter(|skipped| !is_followed(skipped))
+}
+
+/// Describes a sink that skips its records, which is not progress (rule U7).
+fn skipping(
+    connector: &ConnectorSummary,
+    task: &Value,
+    now: Timestamp,
+) -> Option<ConnectorAssessment> {
+    let is_recent = now.as_millisecond() - only_skipping_at(connector, now)? < RECENT_MS;
+    let sentence =
+        format!("Skipping bad records and delivering none; {} skipped so far", connector.skipped);
+    let state = if is_recent { State::Waiting } else { State::Idle };
+    Some(ConnectorAssessment { sentence, ..of_part(state, task) })
 }
 
 fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -> bool {
@@ -110,13 +125,7 @@ pub(super) fn decide(
         (None, _) => of_part(State::Waiting, own),
         (_, Some(task)) => of_part(State::Snapshot, task),
         (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
-        (Some(task), _) if only_skips(connector, now) => ConnectorAssessment {
-            sentence: format!(
-                "Skipping bad records and delivering none; {} skipped so far",
-                connector.skipped
-            ),
-            ..of_part(State::Waiting, task)
-        },
+        (Some(task), _) if let Some(skipping) = skipping(connector, task, now) => skipping,
         (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
             let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
             let verdict = of_part(State::Idle, task);
@@ -248,6 +257,27 @@ mod tests {
         assert_eq!(state(connector("RUNNING", &[])), State::Waiting);
         let remote = ConnectorSummary { records: None, ..connector("RUNNING", &[running()]) };
         assert_eq!(state(remote), State::Remote);
+    }
+
+    #[test]
+    fn skipped_records_are_not_progress() {
+        for (skipped_ago, written_ago, state, is_reported) in [
+            (100, None, State::Waiting, true),
+            (100, Some(60_000), State::Waiting, true),
+            (30_000, Some(60_000), State::Idle, true),
+            (100, Some(200), State::Moving, false),
+            (60_000, Some(30_000), State::Idle, false),
+        ] {
+            let time = |ago: i64| NOW.as_millisecond() - ago;
+            let connector = ConnectorSummary {
+                last_record_ms: Some(time(skipped_ago)).max(written_ago.map(time)),
+                last_skipped_ms: Some(time(skipped_ago)),
+                last_written_ms: written_ago.map(time),
+                ..connector("RUNNING", &[running()])
+            };
+            let found = decide(&connector, Trend::default(), NOW);
+            assert_eq!((found.state, found.sentence.starts_with("Skipping")), (state, is_reported));
+        }
     }
 
     #[test]

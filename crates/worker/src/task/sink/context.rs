@@ -64,6 +64,7 @@ impl WorkerSinkContext {
         self.log(record, stage, error);
         self.meter.record_failures.one();
         self.meter.skipped.one();
+        self.meter.skipped_by_sink.add(usize::from(stage == Stage::TaskPut));
         self.meter.last_skipped.set(Some(jiff::Timestamp::now().as_millisecond()));
         let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
         self.tracker().dead_letter_sent(&record.from, record.offset);

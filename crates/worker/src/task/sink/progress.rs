@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::poll_loop::RunningSink;
 
 /// Tells written records from skipped ones, which a sink also confirms.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct SkipCount {
     /// The task's number of skipped records at the previous call.
     seen: u64,
@@ -17,10 +17,15 @@ pub(super) struct SkipCount {
 }
 
 impl SkipCount {
+    /// Starts the count of a run, after earlier runs of the task have skipped `seen` records.
+    pub(super) const fn after(seen: u64) -> Self {
+        Self { seen, unconfirmed: 0 }
+    }
+
     /// Returns true if any of the newly confirmed records was written. `skipped` is the task's total.
     fn has_written(&mut self, confirmed: u64, skipped: u64, is_all_confirmed: bool) -> bool {
         let pending = self.unconfirmed + skipped.saturating_sub(self.seen);
-        // A record that failed before it reached the sink is never confirmed.
+        // A rewind or a rebalance can discard a skipped record before the sink confirms it.
         self.unconfirmed = if is_all_confirmed { 0 } else { pending.saturating_sub(confirmed) };
         self.seen = skipped;
         confirmed > pending
@@ -47,7 +52,7 @@ impl RunningSink {
         let is_all_confirmed = self.unconfirmed.len() == 0;
         if self.skips.has_written(
             amount.records.try_into().unwrap_or(u64::MAX),
-            meter.skipped.get(),
+            meter.skipped_by_sink.get(),
             is_all_confirmed,
         ) {
             meter.last_written.set(Some(now.as_millisecond()));

@@ -58,6 +58,7 @@ pub(crate) async fn open(
         commit_asked: AtomicBool::new(false),
         meter,
     };
+    let skips = SkipCount::after(context.meter.skipped_by_sink.get());
     Ok(RunningSink {
         task: sink_task,
         consumer: Consumer::start(&cluster.reader, sink.consumer.clone()),
@@ -77,7 +78,7 @@ pub(crate) async fn open(
         used: None,
         unconfirmed: Unconfirmed::default(),
         steps: 0,
-        skips: SkipCount::default(),
+        skips,
         has_read: false,
     })
 }
