@@ -94,8 +94,8 @@ impl Access {
         Self::with(LoginMode::Unlocked(Principal::Anonymous), Contents::default())
     }
 
-    /// Generates the internal login and accepts only that login, which authenticates as the server
-    /// itself.
+    /// Creates an `Access` that accepts only a newly generated internal login, and returns both.
+    /// That login authenticates as the server itself.
     pub fn private() -> (Self, OwnLogin) {
         let secret = Zeroizing::new(URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
         let password = Password::new(secret.as_bytes());
@@ -123,7 +123,8 @@ impl Access {
         Ok(Self::with(LoginMode::Users(file, seen), contents))
     }
 
-    /// Returns the principal of every client, or `None` if clients must log in.
+    /// Returns the principal that all clients get if no login is required, or `None` if clients
+    /// must log in.
     pub fn everybody(&self) -> Option<Principal> {
         match &self.kind {
             LoginMode::Unlocked(principal) => Some(principal.clone()),

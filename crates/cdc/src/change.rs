@@ -163,7 +163,8 @@ pub enum SnapshotMark {
 /// The position and time of a change. The `hw` header and the envelope are built from it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin<'a> {
-    /// The lane that orders the change (rule P5). Snapshot rows have none.
+    /// The name of the ordered sequence (lane) that the change belongs to (rule P5). Snapshot rows
+    /// have none.
     pub lane: Option<&'a str>,
     /// The position of the commit or snapshot, as text that sorts in log order.
     pub position: &'a str,

@@ -68,7 +68,7 @@ pub fn is_per_table(config: &Config) -> bool {
     matches!(routing(config), Routing::Tables(_))
 }
 
-/// Returns the topics of the records.
+/// Returns the topic routing that the configuration selects: one trail, or a topic for each table.
 pub fn routing(config: &Config) -> Routing {
     let prefix = config.text("topic.prefix").to_owned();
     match config.text("topic.routing") {

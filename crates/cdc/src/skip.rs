@@ -47,9 +47,9 @@ impl fmt::Write for Digester {
 }
 
 impl RowId {
-    /// Identifies a change by its position and event index, its table and its key. A snapshot row has no
-    /// `place`, because it gets a new position at each attempt. Its values count instead, because a
-    /// record key need not be unique.
+    /// Identifies a change by its `place` (position and event index), its table and its key. A
+    /// snapshot row has no `place`, because it gets a new position at each attempt. Its values are
+    /// hashed instead, because a record key need not be unique.
     pub fn new<V: fmt::Debug>(
         place: Option<(&str, u64)>,
         (table, key): (&str, Option<&[u8]>),

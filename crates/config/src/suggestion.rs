@@ -6,7 +6,7 @@
 /// Maximum length of a name to compare. The cost grows with the product of both lengths.
 const MAX_LENGTH: usize = 128;
 
-/// Former names and other products' names, each with the name that means the same.
+/// Pairs of a key name from an older release or another product and the equivalent key name here.
 const SYNONYMS: &[(&str, &str)] = &[
     ("table.whitelist", "table.include.list"),
     ("table.blacklist", "table.exclude.list"),
@@ -72,7 +72,9 @@ fn words(name: &str) -> Vec<String> {
     name.split(['.', '_', '-']).map(str::to_lowercase).collect()
 }
 
-/// Returns how far `typed` is from `known`, or `None` if it may mean something else.
+/// Returns the edit distance between two names that are split into words, or 3 if `typed` only
+/// lacks the first word or a final `ms`. Returns `None` if `typed` is not a likely misspelling, as
+/// when its digits or its unit differ.
 fn distance(typed: &[String], known: &[String]) -> Option<usize> {
     let digits = |words: &[String]| words.concat().replace(|it: char| !it.is_ascii_digit(), "");
     let has_other_unit = typed.last().is_some_and(|it| UNITS.contains(&it.as_str()));

@@ -18,8 +18,8 @@ pub fn mask_url_passwords(text: &str) -> String {
     masked + &text[end..]
 }
 
-/// Returns the byte ranges of the passwords in `text`, ascending and without overlap. Each word has
-/// at most two.
+/// Returns the byte ranges of the passwords in `text`, ascending and without overlap. Each
+/// whitespace-separated word yields at most two ranges.
 fn ranges(text: &str) -> Vec<Range<usize>> {
     let (mut ranges, mut start) = (Vec::new(), 0);
     for word in text.split_inclusive(char::is_whitespace) {

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Name of the header on every offset record that holds the generation and the capture fingerprint.
 pub const GENERATION_HEADER: &str = "hw.generation";
 
-/// A random 64-bit id of a delivery history. Generations are compared only for equality and have no
-/// order.
+/// A random 64-bit id of a connector's delivery history. It changes, for example, when an operator
+/// moves the offset, so that replayed records are not taken for duplicates. Generations are
+/// compared only for equality and have no order.
 ///
 /// The text form is sixteen hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -19,12 +19,14 @@ const VERSION: u8 = 1;
 /// A record's position in its source's history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hw {
-    /// Generation of the delivery (rule P4).
+    /// The id of the delivery history to which the record belongs (rule P4). It changes, for
+    /// example, when an operator moves the offset.
     pub generation: Generation,
-    /// The ordering lane (rule P5). `None` for snapshot rows, which are unordered and never dropped
-    /// as duplicates.
+    /// The name of the record's lane: a sequence within which positions are ordered (rule P5).
+    /// `None` for snapshot rows, which are unordered and never dropped as duplicates.
     pub lane: Option<String>,
-    /// The source position, as text that sorts bytewise in source order within a lane.
+    /// The source position, as text that sorts bytewise in source order among the records of the
+    /// same `lane`.
     pub position: String,
     /// Zero-based index of the event among those at the same position.
     pub index: u64,
@@ -38,8 +40,9 @@ pub struct Hw {
     pub xid: Option<String>,
     /// Number of events in the transaction. Set only on its last record.
     pub count: Option<u64>,
-    /// Set by an unordered source that rereads an overlap (rule P5). Nothing committed before this
-    /// time, in microseconds since the Unix epoch, is repeated after this record.
+    /// A commit time in microseconds since the Unix epoch: nothing committed before it is repeated
+    /// after this record. Set only by an unordered source that rereads an overlapping time range
+    /// (rule P5).
     pub repeats_from_us: Option<i64>,
 }
 

@@ -2,8 +2,8 @@
 
 use crate::json::first_special;
 
-/// The unread rest of compact JSON. A method that returns `None` has read nothing, and its caller
-/// falls back to the parser.
+/// A fast scanner for compact JSON that Highwater wrote itself. It holds the unread text. A method
+/// that returns `None` has consumed nothing, and its caller falls back to the general parser.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonScanner<'a>(pub &'a str);
 

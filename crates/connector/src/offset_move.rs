@@ -14,7 +14,7 @@ pub fn start_over_remedy(goal: &str) -> String {
     )
 }
 
-/// The destination of a move.
+/// The target to which an operator moves a connector's stored offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MoveTarget {
     /// No stored offset.
@@ -49,7 +49,7 @@ pub enum RecordCount {
     Unknown(String),
 }
 
-/// A record of the connector in the log.
+/// A record that the connector has already written to the log.
 #[derive(Clone, Copy, Debug)]
 pub struct DeliveredRecord<'a> {
     /// The record's position in the source's history.
@@ -60,25 +60,27 @@ pub struct DeliveredRecord<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The effect of a move on a [`DeliveredRecord`].
+/// Whether a [`DeliveredRecord`] is delivered again after an offset move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Redelivery {
-    /// It is delivered again.
+    /// The record is delivered again.
     Again,
-    /// Its transaction committed before the new position.
+    /// The record is not delivered again, because its transaction committed before the new
+    /// position.
     Before,
-    /// Its transaction is delivered again without it, because it was open at the new position.
+    /// The record's transaction is delivered again without this record, because the transaction was
+    /// already open at the new position.
     Truncated,
-    /// It is not a change in the source's log, such as a snapshot row.
+    /// The record is not a change from the source's log. A snapshot row is an example.
     Unrelated,
-    /// The record does not say.
+    /// The record lacks the information needed to decide.
     Unknown,
 }
 
 /// Decides the [`Redelivery`] of each record.
 pub type RedeliveryFilter = Box<dyn Fn(DeliveredRecord<'_>) -> Redelivery + Send + Sync>;
 
-/// The records that a move delivers again.
+/// The method of counting the records that an offset move delivers again.
 pub enum RedeliveryCount {
     /// The source has counted them.
     Counted(RecordCount),
@@ -95,7 +97,7 @@ impl fmt::Debug for RedeliveryCount {
     }
 }
 
-/// A move that the source accepts.
+/// An offset move that the source accepts, with its consequences.
 #[derive(Debug)]
 pub struct MovePlan {
     /// The offset to store, or `None` to remove the stored one.
@@ -173,7 +175,7 @@ impl OffsetDecision {
     /// Returns the accepted offset.
     ///
     /// # Errors
-    /// The refusal.
+    /// Fails with the source's reason and remedy if it refused the change.
     pub fn accepted(self) -> Result<Option<SourceOffset>, ConnectorError> {
         match self {
             Self::Accepted(offset) => Ok(offset),

@@ -2,7 +2,8 @@
 
 use crate::Config;
 
-/// The key that selects Debezium's defaults. In a source's [`Config`] it holds the stored choice.
+/// The configuration key that selects Debezium's defaults. In a source's [`Config`], its value is
+/// the choice stored for the connector.
 pub const DEBEZIUM_DEFAULTS: &str = "debezium.defaults";
 
 /// Documentation prefix of a key that is accepted but has no effect.
@@ -15,17 +16,17 @@ const KEY: &str = "highwater.record.path";
 /// reach the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RecordPath {
-    /// The source writes the JSON.
+    /// The source encodes its records as JSON itself, without converters or transforms.
     #[default]
     Direct,
-    /// Converters write the keys and values. Topics are the source's.
+    /// Converters encode the keys and values. The source still chooses the topics.
     Converted,
     /// Transforms come first, so the source knows neither the topics nor the keys.
     Transformed,
 }
 
 impl RecordPath {
-    /// Returns the path of a configuration.
+    /// Returns the record path that the worker set in a configuration.
     pub fn of(config: &Config) -> Self {
         match config.text(KEY) {
             "Converted" => Self::Converted,
@@ -34,7 +35,7 @@ impl RecordPath {
         }
     }
 
-    /// Returns the configuration with this path.
+    /// Returns the configuration with its record path set to this one.
     pub fn applied(self, config: Config) -> Config {
         config.with(KEY, &format!("{self:?}"))
     }

@@ -36,7 +36,7 @@ impl OtherKey {
 /// The purpose of a record, which decides how the worker writes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
-    /// A change, a snapshot row or a snapshot mark.
+    /// A change event, a snapshot row, or a record that signals the beginning or end of a snapshot.
     Event,
     /// A table description (rule R4). The worker waits for its acknowledgement before it sends
     /// more.
@@ -56,7 +56,7 @@ pub struct SourceRecord {
     pub key: Option<Bytes>,
     /// Record value, encoded.
     pub value: Option<Bytes>,
-    /// The other key, where the key of a row changed; sent as a header.
+    /// The row's new or previous key, if this record is part of a key change. Sent as a header.
     pub other_key: Option<OtherKey>,
     /// Further headers, in order.
     pub headers: Vec<(&'static str, Bytes)>,

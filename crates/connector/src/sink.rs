@@ -92,8 +92,8 @@ pub struct SinkProgress {
     pub confirmed: SinkOffsets,
     /// The number of unconfirmed records, if the target may have confirmed some after those offsets.
     pub unconfirmed: Option<usize>,
-    /// Counts work that the target has done without confirming a record, such as the batches of an
-    /// open transaction. The target is not stalled while this number changes.
+    /// A counter of work that the target has done without confirming a record, such as the batches
+    /// of an open transaction. The target is not stalled while this number changes.
     pub steps: u64,
     /// Whether the sink holds its records back, for example until their transaction is complete. The
     /// target is not stalled meanwhile.

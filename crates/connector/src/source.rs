@@ -229,9 +229,10 @@ pub enum OffsetDecision {
 /// Whether a source resumes exactly at its stored offset (KIP-618).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExactlyOnce {
-    /// It does, so writing records and offsets in one transaction gives exactly-once delivery.
+    /// The source resumes exactly, so writing records and offsets in one transaction gives
+    /// exactly-once delivery.
     Supported,
-    /// It may repeat or omit records after a restart, even with transactions.
+    /// The source may repeat or omit records after a restart, even with transactions.
     Unsupported,
 }
 
@@ -567,7 +568,8 @@ pub trait SourceTask: Send {
         Vec::new()
     }
 
-    /// Returns what the source retained for the task when it last checked. The default is `None`.
+    /// Returns the data, such as WAL, that the source was retaining for the task at the last check.
+    /// The default is `None`.
     fn hold(&self) -> Option<Hold> {
         None
     }

@@ -29,7 +29,7 @@ impl Clock {
         Now { tick_ms: i64::try_from(ticks).unwrap_or(i64::MAX), wall_ms: now_ms() }
     }
 
-    /// Converts a tick to an `Instant`.
+    /// Converts a tick (monotonic milliseconds since the coordinator started) to an `Instant`.
     pub(crate) fn instant(self, tick_ms: i64) -> Instant {
         self.began + std::time::Duration::from_millis(u64::try_from(tick_ms).unwrap_or(0))
     }

@@ -178,7 +178,8 @@ pub struct AvroConverter {
     written: Mutex<Cache<(String, usize), Registered>>,
     /// Each topic's latest schema. Some transforms build an equal schema for every record.
     latest: Mutex<Cache<String, Registered>>,
-    /// IDs by topic and Avro schema, for such transforms when their schemas alternate.
+    /// Schema IDs by topic and Avro schema text. Used when a transform builds a new schema for
+    /// every record and those schemas alternate.
     ids: Mutex<Cache<(String, Arc<str>), u32>>,
     read: Mutex<Cache<u32, AvroSchema>>,
 }

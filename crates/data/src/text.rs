@@ -86,8 +86,8 @@ fn quote(out: &mut String, text: &str) {
     let _ = write!(out, "\"{text}\"");
 }
 
-/// Appends a number or boolean, whose text is the same in both formats. Returns false for any other
-/// value.
+/// Appends a number or boolean, whose text is the same in Connect's and Java's formats. Returns
+/// false for any other value.
 fn scalar(out: &mut String, value: &Value) -> bool {
     let _ = match value {
         Value::Boolean(value) => write!(out, "{value}"),

@@ -87,7 +87,8 @@ fn port(keys: &BTreeMap<String, String>) -> Result<u16, String> {
     port.ok_or_else(|| "its port is not a number up to 65535".to_owned())
 }
 
-/// An unknown TLS mode is an error, because a weaker mode must never replace it silently.
+/// Returns the TLS mode under `key`, or `default` if it is unset. A mode that is not in `names` is
+/// an error, so that a weaker mode never replaces it silently.
 fn one_of<'a>(
     keys: &'a BTreeMap<String, String>,
     key: &str,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use highwater_connector::{AllowedPaths, RecordCount};
 
-/// Maximum number of bytes that are read for a count.
+/// Size of the largest byte range whose lines are counted. A larger range has an unknown count.
 const MAX_COUNTED_BYTES: u64 = 1 << 30;
 
 /// Counts the lines that end within a range of bytes.

@@ -173,7 +173,8 @@ impl SinkTask for FileSinkTask {
         Ok(accepted.clone())
     }
 
-    /// The file has a line once `put` has returned. Only the offsets wait for the sync.
+    /// Reports all accepted records as confirmed, because their lines are in the file once `put`
+    /// has returned. Only the offset commit waits for the fsync.
     fn progress(&self, accepted: &SinkOffsets) -> Option<SinkProgress> {
         Some(SinkProgress { confirmed: accepted.clone(), ..SinkProgress::default() })
     }

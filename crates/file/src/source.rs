@@ -20,8 +20,8 @@ const NO_INPUT: &str = "the server cannot read standard input";
 const BATCH: &str = "batch.size";
 const LONGEST: &str = "line.max.bytes";
 
-/// Field of the source partition. It and the offset's `position` are named as in Kafka Connect's
-/// file source.
+/// Name of the source partition's field that holds the file name. This name and the offset's
+/// `position` match Kafka Connect's file source.
 const FILENAME: &str = "filename";
 const POSITION: &str = "position";
 

@@ -174,7 +174,8 @@ impl Engine {
         }
     }
 
-    /// Waits until `due` and until the task may send. Never returns to a cancelled delivery.
+    /// Waits until `due` has passed and the task may send. If the delivery `serial` has been
+    /// cancelled, the future never completes.
     async fn wait(&self, serial: u64, due: Instant) {
         loop {
             let left = due.saturating_duration_since(Instant::now());

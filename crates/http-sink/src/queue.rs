@@ -104,7 +104,8 @@ impl Queue {
         });
     }
 
-    /// Lowers each accepted offset to the partition's first incomplete message.
+    /// Returns the offsets that are safe to commit: each `accepted` offset, lowered to the
+    /// partition's first incomplete message.
     pub(crate) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
         let mut durable = accepted.clone();
         for Partition { name, entries, .. } in &self.partitions {

@@ -8,7 +8,7 @@ use highwater_net::http::header::{DATE, HeaderMap, RETRY_AFTER};
 /// The longest `Retry-After` that is honoured.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
-/// The consequence of a status.
+/// The outcome of a request, as determined by the HTTP status of its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ResponseOutcome {
     Delivered,

@@ -58,7 +58,7 @@ pub fn describe_metrics() {
     }
 }
 
-/// Counts a retention hold that was broken to free space.
+/// Counts a retention hold that was overridden to free space.
 pub(crate) fn hold_broken() {
     counter!(HOLDS_BROKEN).increment(1);
 }

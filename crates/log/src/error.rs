@@ -204,7 +204,8 @@ pub enum LogError {
         least: i64,
         /// The latest timestamp currently allowed.
         most: i64,
-        /// `before` or `after`, as the setting is named.
+        /// The violated bound: `before` for `message.timestamp.before.max.ms`, or `after` for
+        /// `message.timestamp.after.max.ms`.
         which: &'static str,
         /// Indexes in the batch of up to 100 invalid records.
         records: Vec<i32>,
@@ -378,7 +379,8 @@ impl LogError {
         }
     }
 
-    /// Returns the underlying cause. For an I/O error, the advice is omitted.
+    /// Returns the error message, without the advice to the operator that an I/O error's message
+    /// includes.
     pub(crate) fn cause(&self) -> String {
         match self {
             Self::Io { action, path, source } => format!("{action} {}: {source}", path.display()),

@@ -20,13 +20,17 @@ struct SegmentStats {
 /// The segments that retention keeps although they exceed its time or size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RetentionExemption {
-    /// Held and unarchived segments. This is the normal case.
+    /// Segments that a retention hold protects or that are not yet archived. This is the normal
+    /// case.
     HeldAndUnarchived,
-    /// Only held segments. Used when the log is full and the archive is failing.
+    /// Only segments that a retention hold protects. Used when the log is full and the archive is
+    /// failing.
     Held,
-    /// Only unarchived segments. Used to break holds when the log is full.
+    /// Only segments that are not yet archived. Used to override retention holds when the log is
+    /// full.
     Unarchived,
-    /// No segments. Used to break holds when the log is full and the archive is failing.
+    /// No segments. Used to override retention holds when the log is full and the archive is
+    /// failing.
     Nothing,
 }
 
@@ -98,7 +102,8 @@ impl Partition {
         ends.take_while(|next| next.base_offset <= bound).count()
     }
 
-    /// Returns the bytes that retention with `spare` would free by breaking the holds.
+    /// Returns the size in bytes of the segments that only retention holds keep from deletion.
+    /// `spare` selects whether unarchived segments stay exempt.
     pub(crate) fn kept_by_holds(&self, spare: RetentionExemption, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {

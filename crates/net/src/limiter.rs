@@ -69,7 +69,8 @@ impl ConnectionLimiter {
         Some((stream, peer, slot?))
     }
 
-    /// Takes a slot, by eviction if necessary. Returns `None` if kept connections fill a limit.
+    /// Takes a slot, evicting a connection if necessary. Returns `None` if the total or per-address
+    /// limit is reached and no connection can be evicted.
     fn take(&self, address: IpAddr) -> Option<(ConnectionSlot, Eviction)> {
         let mut slots = lock(&self.slots);
         let of_address = slots.addresses.get(&address).copied().unwrap_or(0);
@@ -87,7 +88,8 @@ impl ConnectionLimiter {
         Some((ConnectionSlot { slots: Arc::clone(&self.slots), number }, Eviction(receiver)))
     }
 
-    /// Frees a file descriptor by eviction, unless `accept` failed because the peer had left.
+    /// Handles a failed `accept`: evicts a connection to free a file descriptor, then pauses. Does
+    /// nothing if the peer aborted the connection.
     async fn failed(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::ConnectionAborted {
             return;
@@ -136,7 +138,8 @@ impl Drop for ConnectionSlot {
 pub struct Eviction(oneshot::Receiver<()>);
 
 impl Eviction {
-    /// Waits for the eviction. Never returns for a kept connection.
+    /// Waits until the connection is evicted. Never returns once `ConnectionSlot::keep` has
+    /// protected the connection.
     pub async fn came(self) {
         if self.0.await.is_ok() {
             std::future::pending().await

@@ -59,8 +59,8 @@ pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
     Statement::select(COLUMNS, &from).with(binds)
 }
 
-/// Builds the condition for rows after their thread's mark. Rows without an address, and threads
-/// without a mark, are selected by SCN.
+/// Builds the condition for rows after their redo thread's mark, the redo address at which reading
+/// resumes. Rows without an address, and threads without a mark, are selected by SCN.
 fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
     let mut any: Vec<_> = query.marks.iter().map(|mark| behind_mark(mark, binds)).collect();
     let threads: Option<Vec<_>> = query.marks.iter().map(|mark| mark.thread).collect();
@@ -77,8 +77,8 @@ fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
     any_of(any)
 }
 
-/// Builds the condition for rows after one mark. A trimmed `RS_ID` is fixed-width hexadecimal, so
-/// string order equals address order.
+/// Builds the condition for rows after one redo address (`mark`). A trimmed `RS_ID` is fixed-width
+/// hexadecimal, so string order equals address order.
 fn behind_mark(mark: &RowMark, binds: &mut Binds) -> String {
     let rs_id = mark.address.rs_id();
     let (above, at, ssn) = (binds.add(&*rs_id), binds.add(&*rs_id), binds.add(mark.address.ssn));

@@ -4,7 +4,8 @@
 //! each packet. The cost of a fetch then grows with the square of its size, and 20,000 rows per
 //! fetch are many times slower than 200.
 
-/// Target response size in bytes before 23ai: twelve packets of the size that most servers allow.
+/// Target response size in bytes before Oracle 23ai, which does not mark the end of a response. It
+/// equals twelve 8 KiB packets, the packet size that most servers allow.
 const UNMARKED: usize = 96 << 10;
 
 /// Target response size in bytes from 23ai on.

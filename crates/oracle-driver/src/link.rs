@@ -45,7 +45,7 @@ pub(crate) struct Link {
     pub(crate) release: usize,
     /// The default statement timeout.
     timeout: Duration,
-    /// See [`Self::end_by`].
+    /// The deadline for all statements, if [`Self::end_by`] has set one.
     end: Option<Instant>,
 }
 

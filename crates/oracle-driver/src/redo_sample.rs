@@ -26,7 +26,8 @@ const HOURS: i64 = 24;
 const COLUMNS: &str = "OPERATION_CODE, SRC_CON_ID, SRC_CON_NAME, SEG_OWNER, TABLE_NAME, \
                        CASE WHEN OPERATION_CODE = 5 THEN SQL_REDO END";
 
-/// See [`Sessions::redo_profile`](highwater_oracle::Sessions::redo_profile).
+/// Builds a profile of the database's recent redo. Implements
+/// [`Sessions::redo_profile`](highwater_oracle::Sessions::redo_profile).
 pub(crate) fn profile(
     login: &Login,
     topology: &Topology,

@@ -5,7 +5,7 @@ use std::fmt;
 use highwater_connector::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind};
 use thiserror::Error;
 
-/// The code of a gap that an operator's forward move left.
+/// Code of the record that reports changes skipped when an operator moved the offset forward.
 pub(crate) const OFFSET_SKIPPED: &str = "OFFSET_SKIPPED";
 
 /// A stable error code. Each identifies one condition and has a page in the reference.
@@ -158,7 +158,7 @@ impl From<OracleError> for ConnectorError {
     }
 }
 
-/// Returns the remedy that gives up the stored position.
+/// Returns the remedy text that tells the operator to discard the stored position.
 pub(crate) fn start_over() -> String {
     format!(
         "start over, with a new snapshot if cdc.snapshot.mode takes one: highwater connector stop \

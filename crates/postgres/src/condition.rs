@@ -4,7 +4,8 @@ use highwater_cdc::snapshot::check_condition;
 
 use crate::table_name::quoted;
 
-/// Adds PostgreSQL's own ways of quoting to the checks that keep a condition inside its parentheses.
+/// Checks that an SQL condition cannot escape its parentheses. Runs the standard checks, and also
+/// rejects PostgreSQL's own quoting (`E'...'` and dollar quotes).
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
     check_condition(condition)?;
     let (mut quote, mut before) = (None, ' ');

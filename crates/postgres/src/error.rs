@@ -7,7 +7,8 @@ pub(crate) use highwater_database::postgres::connection;
 use crate::client::byte_reader::DecodeError;
 use crate::table_name::literal;
 
-/// Returns the remedy that starts over. Its plan says what happens to the slot.
+/// Returns the advice to start over with a new snapshot. The advice names `slot`, if given, as the
+/// slot that is replaced.
 pub(crate) fn begin_again(slot: Option<&str>) -> String {
     let slot = slot.map(|slot| format!(" that replaces slot {slot}")).unwrap_or_default();
     start_over_remedy(&format!("start over with a new snapshot{slot}"))
@@ -100,7 +101,8 @@ pub mod code {
     pub const VALUE: &str = "PG_VALUE_UNREADABLE";
     /// A row exceeds the record size limit.
     pub const TOO_LARGE: &str = "PG_RECORD_TOO_LARGE";
-    /// The offset is Debezium's, but the configuration does not set Debezium's value modes.
+    /// The offset was written by Debezium, but the configuration does not set Debezium's value
+    /// modes.
     pub const FORMS: &str = "PG_FORMS_UNSTATED";
     /// Debezium's representation of a key column is unknown.
     pub const KEY_FORM: &str = "PG_KEY_FORM";

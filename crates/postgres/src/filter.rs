@@ -78,8 +78,8 @@ impl Filter {
             || self.tables.include.spells_out(&name.plain(), &name.table) && self.selects(name)
     }
 
-    /// Returns true for the work table of an online rebuild, unless it is asked for. `exists` reports
-    /// whether the table with an OID exists.
+    /// Returns true if the table is the work table of an online rebuild tool and the configuration
+    /// does not list it by its exact name. `exists` reports whether the table with an OID exists.
     pub(crate) fn is_work_table(&self, name: &TableName, exists: impl Fn(u32) -> bool) -> bool {
         let is_certain =
             |work: WorkTable<'_>| work.original.is_none_or(|oid| oid.parse().is_ok_and(&exists));
@@ -87,7 +87,8 @@ impl Filter {
             && !self.spells_out(name)
     }
 
-    /// Returns the first of a table's `parents` whose exclusion reaches it.
+    /// Returns the first of a table's `parents` that is excluded or is a work table. Returns `None`
+    /// if the configuration lists the table itself by its exact name.
     pub(crate) fn excluded_parent<'a>(
         &self,
         name: &TableName,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::table_name::TableName;
 
-/// A table's place among partitioned and inherited tables.
+/// The parent and related tables whose exclusions and column rules apply to a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Lineage {
     /// The OIDs of the table and of its `ancestors`, as far as they are known.
@@ -38,8 +38,9 @@ pub(crate) struct Family {
 }
 
 impl Family {
-    /// Returns true if a table with these columns may have been a member. An inheriting table has
-    /// further columns, and the parent's may have changed since.
+    /// Returns true if a table with these columns may have been a child of this parent. The match
+    /// is approximate, because an inheriting table has further columns and the parent's columns may
+    /// have changed since.
     pub(crate) fn fits(&self, columns: &HashSet<&String>) -> bool {
         let shared = self.columns.iter().filter(|name| columns.contains(name)).count();
         shared > 0 && shared == self.columns.len()
@@ -47,7 +48,8 @@ impl Family {
     }
 }
 
-/// The families by the names of their parents.
+/// The parent tables that an exclusion or a mask names, each with its current and former children,
+/// keyed by the parent's name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Families(pub(crate) BTreeMap<TableName, Family>);
 

@@ -37,7 +37,7 @@ pub(crate) struct PostgresTask {
     phase: Phase,
     store: Option<Arc<dyn TaskStore>>,
     watch: Option<Watch>,
-    /// The records of the table state as of the start.
+    /// The state topic records from the start of the task, which the first poll returns.
     initial: Vec<SourceItem>,
     /// The state of the last offset that was stored.
     stored: State,

@@ -34,8 +34,8 @@ enum State {
 pub(crate) type Trial<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 impl Account {
-    /// Waits until a client may send a request. Returns a trial unless the credentials have worked
-    /// since the client was `created`.
+    /// Waits until a client may send a request. Returns the exclusive right to try the credentials,
+    /// or `None` if they have worked since the client was `created`.
     pub(crate) async fn admit(&self, created: Instant) -> Result<Option<Trial<'_>>, Refusal> {
         if self.is_accepted(created)? {
             return Ok(None);
@@ -64,7 +64,8 @@ impl Account {
         *self.state.lock() = State::Rejected(Instant::now(), refusal.clone());
     }
 
-    /// Makes the next request a trial, after a 401 for credentials that worked before.
+    /// Marks the credentials as unverified, so that only one request tries them next. Called after
+    /// a 401 for credentials that worked before.
     pub(crate) fn doubt(&self) {
         let mut state = self.state.lock();
         if matches!(*state, State::Accepted(_)) {

@@ -18,7 +18,7 @@ const MOST_COLUMNS: usize = 20_000;
 pub(crate) struct Definition {
     /// The `internal_type` of each column; empty if it is hidden.
     pub(crate) columns: BTreeMap<String, String>,
-    /// The reason why the table may have more columns.
+    /// The reason why `columns` may be incomplete, such as a hidden parent table.
     pub(crate) gap: Option<String>,
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct Login {
 }
 
 pub(crate) enum Scheme {
-    /// The header has this value in every request: a password or an API key.
+    /// A header value that is the same in every request: a password or an API key.
     Fixed(String),
     OAuth(OAuth),
     /// Authentication by the TLS client certificate only.

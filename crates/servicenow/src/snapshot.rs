@@ -83,9 +83,11 @@ impl Snapshots {
         Table::all(&config)?.into_iter().map(stored).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns the aliases that a request reads, and the offset entries that start it.
+    /// Returns the table aliases that a snapshot request selects, and the offset entries that start
+    /// their snapshots.
     ///
     /// # Errors
+    ///
     /// If the request is invalid, or one of its tables already has a running snapshot.
     pub fn request(
         &self,

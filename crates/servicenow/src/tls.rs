@@ -14,7 +14,8 @@ use crate::keys::{KEYSTORE, KEYSTORE_TYPE, TRUSTSTORE, TRUSTSTORE_TYPE};
 const CONVERT: &str = "convert a Java keystore with: keytool -importkeystore -srckeystore STORE \
     -destkeystore store.p12 -deststoretype PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem";
 
-/// Rejects a Java store. Its type alone is harmless, and `JKS` is the default in OSO's connectors.
+/// Rejects a configured keystore or truststore whose type is not PEM. A type without a store is
+/// accepted, because `JKS` is the default in OSO's connectors.
 pub(crate) fn check_types(config: &Config) -> Result<(), Problem> {
     for (path, kind) in [(TRUSTSTORE, TRUSTSTORE_TYPE), (KEYSTORE, KEYSTORE_TYPE)] {
         if config.given(path).is_some() && config.text(kind) != "PEM" {

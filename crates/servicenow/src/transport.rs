@@ -82,7 +82,7 @@ fn unanswered(error: reqwest::Error) -> Unanswered {
     if is_unsent { Unanswered::Unsent(causes(error)) } else { Unanswered::Cut(causes(error)) }
 }
 
-/// Joins the whole chain, because only the root cause is specific.
+/// Formats an error with its whole chain of causes, because only the root cause is specific.
 fn causes(error: reqwest::Error) -> String {
     let error = error.without_url();
     highwater_net::http::causes(&error).map(ToString::to_string).collect::<Vec<_>>().join(": ")

@@ -30,7 +30,8 @@ pub(crate) fn retry(code: &'static str, what: impl Into<String>) -> ConnectorErr
     ConnectorError::again(code, ErrorKind::Sink, what).keeping(KEPT)
 }
 
-/// Returns the remedy that changes a setting.
+/// Returns the `highwater connector patch` command that changes a setting, for use as an error's
+/// remedy.
 pub(crate) fn patch(setting: &str) -> String {
     format!("highwater connector patch {CONNECTOR_NAME} {setting}")
 }

@@ -42,7 +42,7 @@ pub(crate) fn lost_position(code: &'static str, what: String) -> ConnectorError 
     ConnectorError::stop(code, ErrorKind::Position, what, remedy)
 }
 
-/// Returns the error for a missing prerequisite that these statements provide.
+/// Returns the error for a missing prerequisite. `sql` holds the statements that fix it.
 pub(crate) fn unprepared(code: &'static str, what: String, sql: Vec<String>) -> ConnectorError {
     let remedy = format!(
         "run this as a database administrator: {}; then: highwater connector restart {CONNECTOR_NAME}",

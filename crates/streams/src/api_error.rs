@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::time;
 
-/// The default `kept` text: the data that is safe when a connection is rejected or closed.
+/// The default text of an error's `kept` field, which tells a rejected or disconnected client what
+/// data is still safe.
 pub(crate) const KEPT: &str = "your saved position and everything in the log";
 
 pub(crate) const UPGRADE_MALFORMED: &str = "upgrade_malformed";

@@ -49,7 +49,7 @@ pub struct Limits {
     /// Time to wait for the log to reach a position that is beyond its end (rule S2).
     pub hold_ahead: Duration,
     /// The number of records that `begin=now` reads back to rebuild the duplicate-suppression state
-    /// of each lane.
+    /// of each lane (an independently ordered sequence of the source's changes).
     pub look_back: u64,
     /// Maximum time by which a source's clock may be ahead of the log's, for lookups by time (rule
     /// L6).

@@ -10,7 +10,8 @@ const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(6));
 pub(crate) struct Iso(Timestamp);
 
 impl Iso {
-    /// Returns `None` if the time is outside the supported range of years.
+    /// Creates a time from microseconds since the Unix epoch. Returns `None` if it is outside the
+    /// supported range of years.
     pub(crate) fn new(microseconds: i64) -> Option<Self> {
         Timestamp::from_microsecond(microseconds).ok().map(Self)
     }
@@ -24,7 +25,8 @@ impl Iso {
     }
 }
 
-/// Returns the text of an [`Iso`].
+/// Formats microseconds since the Unix epoch as an [`Iso`] timestamp. Returns `None` if the time is
+/// out of range.
 pub(crate) fn iso(microseconds: i64) -> Option<String> {
     Iso::new(microseconds).map(|time| PRINTER.timestamp_to_string(&time.0))
 }

@@ -115,7 +115,7 @@ fn find(class: &str) -> Option<(&'static Kind, RecordPart)> {
     (kind.placed == place.is_some()).then_some((kind, place.unwrap_or(RecordPart::Value)))
 }
 
-/// Returns the simple name and the place of a transform's class.
+/// Returns a transform class's simple name, and whether the class applies to the key or the value.
 pub(crate) fn identify(class: &str) -> Option<(&'static str, RecordPart)> {
     find(class).map(|(kind, place)| (kind.name, place))
 }

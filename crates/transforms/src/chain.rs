@@ -77,7 +77,9 @@ impl Link {
             || self.hiding.is_some() && !condition.negate && condition.table(record).is_some()
     }
 
-    /// A filter that is meant to keep one table's topic drops a whole trail.
+    /// Notes, for a warning, that a negated `Filter` has dropped a record of the table that it was
+    /// meant to keep. Such a filter matches a per-table topic name, so it drops every record of a
+    /// trail (one topic for all tables).
     fn note_dropped_table(&self, record: &Record) {
         if let Some(condition) = self.condition.as_ref().filter(|it| it.negate)
             && self.profile.kind == "Filter"
@@ -148,7 +150,8 @@ struct Condition {
 }
 
 impl Condition {
-    /// Returns the topic that the table of a trail's record would have, if the predicate matches it.
+    /// Returns the topic name that a record would have with one topic per table, if the predicate
+    /// matches that name. Applies only to records of a trail (one topic for all tables).
     fn table(&self, record: &Record) -> Option<String> {
         if !matches!(self.predicate, Predicate::TopicNameMatches(_)) {
             return None;

@@ -20,7 +20,7 @@ enum Part {
 }
 
 impl Rewrite {
-    /// Reads the options with these keys.
+    /// Builds a rewrite from `config`. `regex` and `replacement` are the keys of the two options.
     pub(crate) fn new(config: &Config, regex: &str, replacement: &str) -> Result<Self, Problems> {
         let pattern = Pattern::new(config.text(regex)).map_err(|what| wrong(regex, what))?;
         let replacement =

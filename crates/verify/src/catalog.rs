@@ -54,7 +54,8 @@ fn text(row: &[String], at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
 }
 
-/// Groups the rows of indexes, which hold the index's name and a column's name at these positions.
+/// Groups the result rows of an index query into the column names of each index. `index` and
+/// `column` are the positions of the index name and the column name in a row.
 fn keys(rows: &[Vec<String>], index: usize, column: usize) -> Vec<Vec<String>> {
     let indexes = rows.chunk_by(|left, right| text(left, index) == text(right, index));
     indexes.map(|rows| rows.iter().map(|row| text(row, column).to_owned()).collect()).collect()

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::Engine;
 use crate::column::{Column, Kind};
 
-/// The form of a pair of columns.
+/// The representation in which a source column and its target column are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
     /// Numbers and times, without trailing zeros.
@@ -18,7 +18,8 @@ pub(crate) enum Form {
     Binary,
     /// The printed text.
     Text,
-    /// The printed text without trailing spaces, of which there are at most this many.
+    /// The printed text without trailing spaces. Holds the width of the `char(n)` column, which
+    /// limits their number.
     Padded(usize),
     Float {
         is_single: bool,
@@ -67,8 +68,8 @@ impl Form {
         format!("COALESCE({token}, 'n')")
     }
 
-    /// Returns SQL for the column's detail: the text from which [`Self::digest`] identifies the
-    /// value.
+    /// Returns the SQL expression that is selected to compare this column in a single row.
+    /// [`Self::digest`] hashes its result.
     pub(crate) fn detail(self, column: &Column) -> String {
         if self.is_exact() { self.token(column) } else { self.text(column) }
     }

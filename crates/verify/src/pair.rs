@@ -22,7 +22,7 @@ pub(crate) type Key = Vec<String>;
 /// The rows that a statement reads.
 #[derive(Clone, Copy)]
 pub(crate) enum Selection<'a> {
-    /// The keys after the first bound and up to the second, in the key order of the queried
+    /// The keys after the lower bound and up to the upper bound, in the key order of the queried
     /// database.
     Range(Option<&'a Key>, Option<&'a Key>),
     Keys(&'a [Key]),
@@ -234,7 +234,7 @@ impl Side {
         format!("SELECT COUNT(*), SUM(h) FROM ({rows} LIMIT {limit}) r")
     }
 
-    /// Returns a query for the number and the checksum of each bucket.
+    /// Returns a query for each bucket's number, row count and checksum.
     pub(crate) fn bucket_checksums(&self) -> String {
         let fields = format!(
             "{} AS highwater_bucket, COUNT(*), SUM({})",

@@ -30,7 +30,8 @@ impl Hashes {
     }
 }
 
-/// Reads a range on the side `lead`, and the same keys on the other side.
+/// Reads the row hashes of a key range from the database with index `lead`, then those of the same
+/// keys from the other database.
 pub(crate) async fn hashes_by_key(
     databases: &mut [Database; 2],
     pair: &Pair,

@@ -11,7 +11,8 @@ pub enum DifferenceKind {
     Extra,
     /// Some columns differ.
     Different,
-    /// The row kept changing, and was seen neither equal nor lastingly different.
+    /// The row kept changing, so the comparison could confirm neither equality nor a lasting
+    /// difference.
     Unsettled,
 }
 
@@ -51,7 +52,8 @@ pub struct TableReport {
     pub ignored_columns: Vec<String>,
     /// The number of source rows that were compared.
     pub rows: u64,
-    /// The number of keys that both sides sent because a checksum differed.
+    /// The number of keys that were fetched from the source and the target because a checksum
+    /// differed.
     pub fetched: u64,
     /// The number of rows for each of [`DifferenceKind::ALL`].
     pub counts: [u64; 4],

@@ -39,7 +39,8 @@ impl Row {
 pub(crate) enum Observation {
     /// The target has a version that the source has had.
     Equal,
-    /// The source has a new version. Frequent reads have a better chance to match it.
+    /// The source row has changed again. Frequent reads have a better chance to see the target
+    /// match it.
     Changing,
     Unchanged,
 }

@@ -7,7 +7,8 @@ use crate::plan::Plan;
 use crate::rest::status_json;
 use crate::telemetry::TaskMetrics;
 
-/// One connector, as the overview needs it. The numbers cover only the tasks on this worker.
+/// A connector's status and totals, for the overview of all connectors. The numbers cover only the
+/// tasks on this worker.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectorSummary {
     /// The connector's name.
@@ -36,7 +37,7 @@ pub struct ConnectorSummary {
     pub dead_letter_topic: Option<String>,
 }
 
-/// Returns `None` if the connector does not exist.
+/// Returns a connector's summary, or `None` if the connector does not exist.
 pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
     let status = status_json(herder, name).ok()?;
     let ids = status["tasks"].as_array()?.iter().filter_map(|task| task["id"].as_u64());

@@ -11,8 +11,8 @@ use super::mechanism::Hash;
 use super::verifier::{ITERATIONS, SALT, Verifier};
 use crate::random;
 
-/// The key from which mock salts are derived. It is stored in the users file, so the salts survive
-/// restarts and restores.
+/// The key from which the mock SCRAM salts of unknown users are derived. It is stored in the users
+/// file, so the salts survive restarts and restores.
 #[derive(Clone)]
 pub(crate) struct MockCredentials(Zeroizing<[u8; 32]>);
 

@@ -120,7 +120,7 @@ impl Users {
 
 /// Authorizes an anonymous client, which may do everything with three exceptions. It cannot write,
 /// create, alter or delete internal topics (rule A4), read the topic that holds secrets, or write
-/// to a trail (rule R2).
+/// to a topic that a connector owns (rule R2).
 fn open_to_all(operation: Operation, resource: Resource<'_>) -> bool {
     if resource.is_internal() {
         let reads = operation == Operation::Read && !resource.holds_secrets();

@@ -46,8 +46,8 @@ impl VisibleColumns {
         self.digests().last().unwrap_or_default()
     }
 
-    /// Returns true if these grants have that [digest](Self::digest), or had it before more grants
-    /// were appended.
+    /// Returns true if `digest` is the [digest](Self::digest) of these grants, either now or before
+    /// more grants were appended.
     pub fn has_grown_from(&self, digest: u64) -> bool {
         self.digests().any(|earlier| earlier == digest)
     }

@@ -8,7 +8,8 @@ pub(crate) trait ErrorCounts {
     fn each_error(&self, see: &mut dyn FnMut(ErrorCode));
 }
 
-/// A row lists the paths to a response's codes. Every field before the last in a path is an array.
+/// Implements `ErrorCounts` for response types. Each row names a response and the field paths to
+/// its error codes. Every field before the last in a path is an array.
 macro_rules! error_counts {
     ($($response:ident: $($($field:ident).+),+;)*) => { $(
         impl ErrorCounts for highwater_protocol::$response {

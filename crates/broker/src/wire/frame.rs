@@ -17,7 +17,8 @@ const SHORTEST: usize = 8;
 const FIRST: usize = 512;
 /// Maximum growth step in bytes of a small buffer. A larger buffer grows by its own size.
 const CHUNK: usize = 16 << 10;
-/// The most that a buffer grows by at once because of the previous frame.
+/// Upper limit in bytes on the buffer space that is allocated in advance, based on the previous
+/// frame's length.
 const MAX_PREALLOCATION: usize = 1 << 20;
 
 /// A received request and its reservation in the shared memory pool.
@@ -62,7 +63,8 @@ pub(crate) struct FrameReader<R> {
     source: R,
     buffer: BytesMut,
     pool: MemoryPool,
-    /// The length of the previous frame. The peer has sent that much, so it gets as much room at once.
+    /// The previous frame's length, capped at `MAX_PREALLOCATION`. The buffer may grow by this much
+    /// at once, because the peer has already sent a frame of that size.
     proven: usize,
 }
 

@@ -44,7 +44,8 @@ static NOTIFICATION: LazyLock<[Schema; 2]> = LazyLock::new(|| {
     [common("NotificationKey", [text("id")]), common("Notification", fields)]
 });
 
-/// Builds a struct from values that are in the order of its fields, and fit them.
+/// Builds a struct of `schema`. The values must be in the order of its fields and match their
+/// types.
 fn filled<const N: usize>(schema: &Schema, values: [Value; N]) -> SchemaAndValue {
     let filled = Struct::new(schema).and_then(|mut row| {
         values

@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 
 use super::event::{Envelope, Source};
 
-/// Returns what the JSON parser would return for `text`, or `None`.
+/// Parses an envelope in the compact form that the encoders write, with the same result as the
+/// general JSON parser. Returns `None` for any other text.
 #[inline(always)]
 pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     let mut input = JsonScanner(text);
@@ -57,7 +58,7 @@ fn nullable<'a, T>(
     if input.expect("null").is_some() { Some(None) } else { read(input).map(Some) }
 }
 
-/// Lets the parser read any value but null.
+/// Reads any JSON value but null as raw text, using the general parser.
 fn raw<'a>(input: &mut JsonScanner<'a>) -> Option<&'a RawValue> {
     // The parser would skip white space, which the value's length does not include.
     let text = Some(input.0).filter(|text| !text.starts_with([' ', '\t', '\r', '\n']))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{Generation, Hw};
 
-/// The greatest position seen in one lane.
+/// The greatest position seen in one lane (an ordered sequence of a source's changes).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LaneMark {
     /// See [`Hw::position`].
@@ -17,7 +17,7 @@ pub struct LaneMark {
     pub shown: u64,
 }
 
-/// The greatest position seen in each lane of one generation.
+/// The greatest position seen in each lane (an ordered sequence of changes) of one generation.
 ///
 /// Duplicates do not change the state. It therefore depends only on the records in the log, and not
 /// on which of them a reader delivered (rule S1).
@@ -25,7 +25,7 @@ pub struct LaneMark {
 pub struct DedupState {
     /// The generation of the last record, if there was one.
     pub generation: Option<Generation>,
-    /// The marks, by lane name.
+    /// The greatest position seen in each lane, by lane name.
     pub lanes: BTreeMap<String, LaneMark>,
 }
 
@@ -50,7 +50,8 @@ impl DedupState {
             .is_some_and(|mark| mark.index == hw.index && mark.part.checked_add(1) == Some(hw.part))
     }
 
-    /// Returns the mark of the record's lane if the mark is in the record's transaction.
+    /// Returns the greatest position seen in the record's lane, if that position is in the record's
+    /// transaction.
     #[inline]
     pub fn within(&self, hw: &Hw) -> Option<&LaneMark> {
         self.mark(hw).filter(|mark| mark.position == hw.position)
@@ -64,7 +65,8 @@ impl DedupState {
         }
     }
 
-    /// Moves the lane's mark to the record, unless the record is a duplicate.
+    /// Makes the record's position the greatest one seen in its lane, unless the record is a
+    /// duplicate.
     pub fn advance(&mut self, hw: &Hw) {
         if self.generation != Some(hw.generation) {
             self.generation = Some(hw.generation);

@@ -180,8 +180,9 @@ impl<'a> ChangeEvent<'a> {
         Ok(Self { hw, id, table, states, operation, envelope, other_key, key })
     }
 
-    /// Returns the bytes that `other_key` has as a record's key. Under Debezium's defaults the header lacks
-    /// the schema that keys have.
+    /// Converts `other_key`, from the header of a key change, to the bytes of a record key. Under
+    /// Debezium's defaults the header lacks the schema that record keys have, so this record's key
+    /// schema is added.
     pub fn as_key<'k>(&self, other_key: &'k [u8]) -> std::borrow::Cow<'k, [u8]> {
         #[derive(serde::Deserialize)]
         struct Wrapped<'a> {

@@ -40,7 +40,8 @@ pub(super) enum Datum<'a> {
 }
 
 impl Datum<'_> {
-    /// Copies what an item of an array borrows. Returns `None` for digits that are no integer.
+    /// Returns a copy that borrows nothing, for use as an array item. Returns `None` for `Digits`
+    /// that are not an integer.
     pub(super) fn into_owned(self) -> Option<Datum<'static>> {
         let all = |items: Vec<Self>| items.into_iter().map(Self::into_owned).collect::<Option<_>>();
         Some(match self {

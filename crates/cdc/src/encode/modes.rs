@@ -7,7 +7,8 @@ use highwater_connector::Config;
 
 use crate::schema::LogicalType;
 
-/// The converter whose output the direct path writes. The worker names it in place of any other.
+/// The class name of the JSON converter, whose output sources can encode directly. In the
+/// configuration that a source sees, the worker replaces every converter's name with this one.
 pub const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 /// `decimal.handling.mode`.

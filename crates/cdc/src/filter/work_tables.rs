@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The tables that a notice names.
+/// Maximum number of work tables that a notice lists by name.
 const NAMED: usize = 10;
 
 /// A database system. Each has its own tools, so a name that is suspect in one is ordinary in another.
@@ -78,8 +78,9 @@ static PATTERNS: LazyLock<Vec<(&Convention, Regex)>> = LazyLock::new(|| {
 pub struct WorkTable<'a> {
     /// The tool's name, for messages.
     pub tool: &'static str,
-    /// Set if users also choose such names. The table is then a work table only if the table that it
-    /// would rebuild exists. This is that table's name in the same schema, or its OID in PostgreSQL.
+    /// The table that this one would rebuild: its name in the same schema, or its OID in
+    /// PostgreSQL. Set only if users also choose such names; the table then counts as a work table
+    /// only if that original exists.
     pub original: Option<&'a str>,
 }
 

@@ -11,7 +11,7 @@ use crate::encode::Encoder;
 pub use records::{RecordFactory, description_record, plain_record};
 pub use topics::{TopicError, TopicRegistry, TopicRule};
 
-/// The distribution of changes over topics.
+/// The way in which change records are assigned to topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {
     /// All tables share one partition, in commit order.

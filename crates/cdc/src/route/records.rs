@@ -27,7 +27,8 @@ pub struct RecordFactory {
     values: ValuesEncoder,
     path: RecordPath,
     has_debezium_defaults: bool,
-    /// Whether side records on the direct path have a schema in the key, and in the value.
+    /// Whether directly encoded records that are not changes, such as heartbeats, have a schema in
+    /// the key and in the value.
     has_schemas: [bool; 2],
     /// Debezium's context headers, for each path.
     context: (Vec<(&'static str, Bytes)>, Vec<Header>),

@@ -9,18 +9,19 @@ use crate::change::SnapshotMark;
 /// Size in bytes at which a chunk ends, however few rows it has.
 const MAX_BYTES: usize = 16 << 20;
 
-/// Rows `R` of one table, read as of the point `P`. `C` is what the source needs to deliver them.
+/// A chunk of rows `R` from one table, read as of the log position `P`. `C` is the source-specific
+/// data needed to deliver them.
 #[derive(Debug)]
 pub struct Chunk<P, C, R> {
     /// The table's name.
     pub table: String,
-    /// The first point whose commits the chunk does not contain.
+    /// The first log position whose commits the chunk does not contain.
     pub until: P,
     /// Source-specific data, such as the table's version.
     pub context: C,
     /// The names of the columns that order the rows; empty for the order of row ids.
     pub order: Vec<String>,
-    /// The chunk starts after the row with this frontier. `None` if the table starts here.
+    /// The sort key of the row after which the chunk starts. `None` for the table's first chunk.
     pub after: Option<Vec<String>>,
     /// The SQL condition that rows must meet.
     pub condition: Option<String>,
@@ -32,7 +33,7 @@ pub struct Chunk<P, C, R> {
     pub(super) bytes: usize,
 }
 
-/// The side of a table's rows that a mark is on.
+/// Distinguishes the records that mark the beginning and the end of a table's snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotEdge {
     /// The mark before a table's rows. Consumers discard the rows of earlier snapshots.
@@ -71,7 +72,7 @@ impl RowProgress {
 }
 
 impl<P, C, R> Chunk<P, C, R> {
-    /// Adds a row of about `bytes` bytes, whose place in the order is `frontier`. Breaks if the
+    /// Adds a row of about `bytes` bytes, whose sort key is `frontier`. Returns `Break` if the
     /// chunk is already full, which also shows that it is not the table's last.
     pub fn push(&mut self, row: R, frontier: Vec<String>, bytes: usize) -> ControlFlow<()> {
         if self.rows.len() >= self.max_rows || self.bytes >= MAX_BYTES {
@@ -101,8 +102,8 @@ impl<P, C, R> Chunk<P, C, R> {
         }
     }
 
-    /// Takes the rows out as the steps that follow `progress`. `ends_snapshot` is true if no table
-    /// is left after this chunk.
+    /// Removes the chunk's rows and returns the steps that deliver them, starting from `progress`.
+    /// `ends_snapshot` is true if no table is left after this chunk.
     pub fn steps(
         &mut self,
         mut progress: Progress,

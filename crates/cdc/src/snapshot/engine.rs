@@ -66,14 +66,16 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         tables.filter(|(name, _)| progress.wants(name)).min_by_key(rank).map(|(_, table)| table)
     }
 
-    /// Returns the progress after the held chunks, or `None` if no more can be held.
+    /// Returns the progress as it will be once the waiting chunks are delivered, or `None` if no
+    /// more chunks may wait.
     pub fn read_ahead(&self) -> Option<Progress> {
         let mut ahead = self.progress.clone();
         self.held.iter().for_each(|chunk| chunk.advance(&mut ahead));
         (self.held.len() < self.settings.held_chunks).then_some(ahead)
     }
 
-    /// Returns the table's next chunk after `ahead`, empty, for the source to fill.
+    /// Returns an empty chunk for the source to fill with the table's next rows after the progress
+    /// `ahead`.
     pub fn plan(
         &self,
         ahead: &Progress,

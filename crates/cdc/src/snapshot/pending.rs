@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 pub struct Pending(pub BTreeSet<String>);
 
 impl Pending {
-    /// Parses the field, which is a comma-separated list or a JSON array.
+    /// Parses the offset field `snapshot_pending`, which is a comma-separated list or a JSON array.
     pub fn read(field: Option<&str>) -> Self {
         let text = field.unwrap_or_default();
         let listed = text.split(',').map(str::trim).filter(|name| !name.is_empty());
         Self(serde_json::from_str(text).unwrap_or_else(|_| listed.map(str::to_owned).collect()))
     }
 
-    /// Formats the field, or returns `None` if there are no names. A JSON array is used only if a
-    /// comma-separated list would not round-trip.
+    /// Formats the offset field `snapshot_pending`, or returns `None` if there are no names. A JSON
+    /// array is used only if a comma-separated list would not round-trip.
     pub fn write(&self) -> Option<String> {
         let listed = Vec::from_iter(self.0.iter().map(String::as_str)).join(",");
         match Self::read(Some(&listed)) == *self {

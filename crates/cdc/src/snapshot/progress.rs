@@ -51,8 +51,8 @@ pub struct QueuedSnapshot {
 #[serde(default)]
 struct TableProgress {
     done: bool,
-    /// The columns that order the read; empty for ROWID order. The frontier is ignored if the order
-    /// differs or was not stored.
+    /// The columns that order the read; empty for ROWID order. The stored sort key (`frontier`) is
+    /// ignored if the order differs or was not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     by: Option<Vec<String>>,
     /// The values of the `by` columns in the last delivered row.
@@ -148,8 +148,8 @@ impl Progress {
         requested.chain(self.tables.keys().map(|name| (name.as_str(), true))).collect()
     }
 
-    /// Returns the row after which a table continues in this order: empty before the first row, and
-    /// `None` if the table was not started in this order.
+    /// Returns the sort key of the last delivered row of `table`, which is empty before the first
+    /// row. Returns `None` if the table was not started with the sort columns `order`.
     pub fn frontier(&self, table: &str, order: &[String]) -> Option<&[String]> {
         let is_of_order =
             |it: &&TableProgress| rule!("snapshot.order", it.by.as_deref() == Some(order) => true);
@@ -187,7 +187,7 @@ impl Progress {
         self.paused = is_paused;
     }
 
-    /// Records that `table` was delivered up to the row `frontier`.
+    /// Records that `table` was delivered up to the row whose sort key is `frontier`.
     pub(super) fn reach(&mut self, table: &str, order: &[String], frontier: &[String]) {
         let (by, frontier) = (Some(order.to_vec()), frontier.to_vec());
         self.tables.insert(table.to_owned(), TableProgress { done: false, by, frontier });

@@ -66,7 +66,8 @@ impl<E: Entry> StoredRecords<E> {
     }
 }
 
-/// Numbers the records, and knows which are superseded.
+/// Assigns sequence numbers to the records of the state topic, and tracks which of them are
+/// superseded.
 #[derive(Debug)]
 pub struct Journal<I> {
     epoch: u64,

@@ -20,10 +20,12 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Reads the arguments. `check` knows the database's quoting.
+    /// Parses the arguments. `check` validates the SQL condition under the database's quoting
+    /// rules.
     ///
     /// # Errors
-    /// If they name no table, or the condition could leave its parentheses.
+    ///
+    /// If they name no table, or the condition could escape its parentheses.
     pub fn read(
         order: &OperatorAction,
         check: fn(&str) -> Result<(), &'static str>,

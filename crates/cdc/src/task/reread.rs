@@ -4,10 +4,11 @@ use highwater_connector::RecordPath;
 
 use crate::settings::Skipped;
 
-/// The records that remove a table's vanished rows.
+/// The way in which a repeated snapshot makes consumers remove the rows that the table no longer
+/// has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Removal {
-    /// Consumers keep every row.
+    /// No records remove vanished rows, so consumers keep them.
     Nothing,
     /// The rows are written between `snapshot_begin` and `snapshot_end`, which void earlier ones.
     Marks,

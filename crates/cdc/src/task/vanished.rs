@@ -22,7 +22,8 @@ const PASS_BYTES: usize = 64 << 20;
 /// Maximum number of keys in one batch.
 const BATCH: usize = 1_000;
 
-/// Keys with their partitions, or `None` after the last.
+/// A batch of keys that the table no longer has, each with its partition. `None` follows the last
+/// batch.
 pub type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
 
 /// The search for the keys that one table no longer has.

@@ -49,7 +49,7 @@ pub(crate) struct State {
     joins: HashMap<Ticket, oneshot::Sender<JoinGroupResponse>>,
     syncs: HashMap<Ticket, oneshot::Sender<SyncGroupResponse>>,
     next_ticket: Ticket,
-    /// The next deadline of each group, in tick order.
+    /// The next deadline of each group on the monotonic clock, earliest first.
     due: BTreeSet<(i64, String)>,
 }
 

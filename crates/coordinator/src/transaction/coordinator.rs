@@ -33,7 +33,7 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// error.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause before a write tries again to join a transaction whose state is changing.
+/// Delay before retrying to add a write's partitions to a transaction whose state is changing.
 const JOIN_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Maximum time that a request waits for the state to load at startup before it gets a retriable

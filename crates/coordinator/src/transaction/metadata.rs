@@ -112,8 +112,8 @@ pub(crate) struct Init {
 pub struct TransactionMetadata {
     /// The producer that currently owns the transactional id.
     pub producer: Producer,
-    /// The producer id whose exhausted epochs led to the current id. Otherwise the current id, or
-    /// -1.
+    /// The previous producer id, if the current id replaced it because its epochs were exhausted.
+    /// Otherwise the current id, or -1.
     pub(crate) previous_id: i64,
     /// The producer id that replaces this one when the ending transaction completes, if it used the last epoch.
     pub(crate) next_id: Option<i64>,

@@ -12,10 +12,10 @@ use highwater_protocol::stored::{
 use super::metadata::{NO_EPOCH, Producer, TransactionMetadata, TransactionState};
 use crate::StateRecord;
 
-/// The version of keys, and of most values.
+/// The schema version of `__transaction_state` keys, and of most values.
 const VERSION: i16 = 0;
 
-/// The version of a value that also needs the previous or the next producer id.
+/// The schema version of a value that also stores the previous or the next producer id.
 const VERSION_WITH_IDS: i16 = 1;
 
 /// Maximum stored size of one transactional id's state, which must fit within `max.message.bytes`.

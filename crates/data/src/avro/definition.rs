@@ -153,7 +153,8 @@ fn name_of(schema: &Schema, default: &str) -> Result<(String, String), DataError
     Ok((namespace.to_owned(), name.to_owned()))
 }
 
-/// Checks one part of the name `full` of a field or a schema.
+/// Checks that `name`, one part of the full name `full`, is a valid Avro name. `what` is `field` or
+/// `schema`, for the error message.
 fn checked(name: &str, full: &str, what: &str) -> Result<(), DataError> {
     let begins = name.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_');
     if begins && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {

@@ -14,7 +14,8 @@ use super::server::Server;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-/// Trusts the authorities in `file`, or else those of the operating system.
+/// Builds a TLS configuration that trusts the certificate authorities in `file`, or else those of
+/// the operating system.
 pub(super) fn tls_config(file: Option<&str>) -> Result<ClientConfig, String> {
     let roots = match file {
         Some(file) => {

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-/// The mark that precedes row data.
+/// The marker that precedes row data in a message.
 pub const ROW_DATA_START: &str = "⟦⟦";
 
 const ROW_DATA_END: &str = "⟧⟧";

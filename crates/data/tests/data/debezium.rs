@@ -17,7 +17,8 @@ use serde_json::{Value as Json, json};
 
 use crate::registry::{Answer, MockRegistry};
 
-/// Has as many characters as the mock's URL with a five-digit port, so Avro's lengths are equal.
+/// The registry URL in the recorded test cases. It is as long as the mock's URL with a five-digit
+/// port, so Avro's length prefixes stay the same.
 const RECORDED_URL: &str = "http://registry.test:1";
 
 fn lines() -> impl Iterator<Item = Json> {
@@ -56,7 +57,8 @@ fn converter(class: &str, options: &[(&str, &str)]) -> Converter {
     Converter::new(class, &options.collect(), Role::Value).unwrap()
 }
 
-/// Returns each registration. A schema is compared by meaning, since Java omits inherited namespaces.
+/// Returns the subject and schema of each registration request. Namespaces are made explicit for
+/// comparison, because Java omits inherited ones.
 fn registered(registry: &MockRegistry) -> Vec<(String, Json)> {
     let parse = |request: &String| {
         let body: Json = serde_json::from_str(request.split_once("\r\n\r\n").unwrap().1).unwrap();
@@ -66,7 +68,7 @@ fn registered(registry: &MockRegistry) -> Vec<(String, Json)> {
     registry.asked.lock().iter().map(parse).collect()
 }
 
-/// Gives every record and every reference to one its namespace.
+/// Adds the explicit namespace to every Avro record and to every reference to a record.
 fn qualified(schema: Json, namespace: &str) -> Json {
     match schema {
         Json::String(name) if name.starts_with(char::is_uppercase) && !name.contains('.') => {

@@ -18,7 +18,8 @@ const MAX_PACKET: usize = 0xFF_FFFF;
 const MAX_MESSAGE: usize = (1 << 30) + (1 << 20);
 
 const READ_BYTES: usize = 256 << 10;
-/// The first piece of a packet has at least this size, so that it holds every header.
+/// Minimum size in bytes of the first piece of a large packet, so that the piece holds every
+/// header.
 const MIN_PIECE: usize = 64 << 10;
 const COM_QUERY: u8 = 3;
 const MORE_RESULTS: u64 = 8;

@@ -30,8 +30,9 @@ const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
 const MAX_ALLOWED_PACKET: u32 = 1 << 30;
 const UTF8MB4: u8 = 45;
 
-/// Values arrive in their column's character set, as in the binary log. A full log may stall the
-/// reader for a long time, which must not make the server drop it.
+/// The SQL that sets up each session. Values arrive in their column's character set, as in the
+/// binary log. The timeouts are long, because a full log may stall the reader and the server must
+/// not drop the connection then.
 const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', \
     sql_mode = 'ALLOW_INVALID_DATES', autocommit = 1, sql_big_selects = 1, lock_wait_timeout = 60, \
     sql_select_limit = 18446744073709551615, net_write_timeout = 86400, wait_timeout = 86400";
@@ -300,7 +301,8 @@ impl Login {
         ))
     }
 
-    /// A rejected login is not retried, because that could lock the account (rule R8).
+    /// Converts a login failure to a `ConnectorError`. A rejected login is not retried, because
+    /// that could lock the account (rule R8).
     fn rejected(&self, error: ClientError) -> ConnectorError {
         let error = ConnectorError::from(error);
         match error.code {

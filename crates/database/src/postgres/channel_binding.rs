@@ -28,7 +28,8 @@ pub(crate) fn server_end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// `Certificate ::= SEQUENCE { tbsCertificate, signatureAlgorithm SEQUENCE { OID, … }, … }`
+/// Returns the OID of a DER certificate's signature algorithm. The layout is `Certificate ::=
+/// SEQUENCE { tbsCertificate, signatureAlgorithm SEQUENCE { OID, … }, … }`.
 fn signature_oid(certificate: &[u8]) -> Option<&[u8]> {
     const SEQUENCE: u8 = 0x30;
     const OID: u8 = 0x06;

@@ -292,7 +292,8 @@ impl Api {
         )
     }
 
-    /// Returns the error's `kept` text for a failed request that changed nothing.
+    /// Returns the error's `kept` text, which tells the user what state remains, for a failed
+    /// request that changed nothing.
     fn unchanged(&self) -> &'static str {
         if self.has_changed.load(Ordering::Relaxed) {
             EARLIER_CHANGES
@@ -301,7 +302,8 @@ impl Api {
         }
     }
 
-    /// Returns the error's `kept` text for a request that could not be sent.
+    /// Returns the error's `kept` text, which tells the user what state remains, for a request that
+    /// could not be sent.
     fn unsent(&self) -> &'static str {
         match self.has_changed.load(Ordering::Relaxed) {
             true => EARLIER_CHANGES,

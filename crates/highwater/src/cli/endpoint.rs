@@ -22,12 +22,13 @@ pub(super) struct Endpoint {
     role: &'static str,
     pub(super) engine: Engine,
     address: Address,
-    /// The URL's parts and those from the environment, named as in a source connector.
+    /// Connection settings from the URL and the environment, under the keys that a source connector
+    /// uses.
     keys: BTreeMap<String, String>,
 }
 
 impl Endpoint {
-    /// Returns the source and the target.
+    /// Parses the URLs of the source and the target database, and returns both in that order.
     pub(super) fn both(urls: &DatabaseUrls) -> Result<[Self; 2], CliError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
         let of_target = |name: &str| {
@@ -164,8 +165,9 @@ pub(super) fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CliE
     })
 }
 
-/// Returns the tables that a source connector's lists select, with the partitions of those tables.
-/// As in the connector, an exclusion reaches partitions, and a work table needs its exact name.
+/// Returns the tables that a source connector's include and exclude lists select, with the
+/// partitions of those tables. As in the connector, excluding a table also excludes its partitions,
+/// and a tool's temporary work table is selected only by its exact name.
 pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CliError> {
     let [databases, schemas, names] =
         ["database", "schema", "table"].map(|it| name_filter(config, it));

@@ -7,7 +7,7 @@ use super::api::{Api, segment};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report, items, plain, shell_word};
 
-/// A move, as the command line asks for it.
+/// A request from the command line to move a connector's offset.
 #[derive(Default)]
 pub(super) struct Move<'a> {
     pub(super) name: &'a str,
@@ -26,7 +26,8 @@ impl Move<'_> {
         format!("/highwater/v1/connectors/{}/offsets/{step}", segment(self.name))
     }
 
-    /// Returns the plan, or its refusal as an error.
+    /// Asks the server for the plan of the offset move. Returns an error if the server would refuse
+    /// the move.
     async fn plan(&self, api: &Api) -> Result<Value, CliError> {
         let body = json!({ "to": self.to, "partition": self.partition });
         let plan = api.call(Method::POST, &self.path("plan"), Some(&body)).await?;

@@ -31,7 +31,7 @@ pub(super) fn defaults_table(keys: &[ConfigKey]) -> String {
     format!("| key | default |\n|---|---|\n{}", keys.iter().map(row).collect::<String>())
 }
 
-/// Keys that share one text.
+/// The names of configuration keys that have the same description, and that description.
 pub(super) struct Group {
     pub(super) names: String,
     pub(super) text: String,

@@ -127,7 +127,8 @@ fn parser(command: Command, any_value: bool) -> Command {
     })
 }
 
-/// Two parsers, because one that rejects a placeholder's value does not look at the other words.
+/// A checker of example commands. It has two parsers, one for structure and one for values, because
+/// a parser that rejects a placeholder value does not check the remaining words.
 struct Checker {
     structure: Command,
     values: Command,

@@ -155,7 +155,8 @@ pub(crate) struct AccessRequest {
     path: String,
     asked: RequiredAccess,
     pub(crate) authorization: Option<HeaderValue>,
-    /// The visitor for whom the console calls. A client cannot set a request's extensions.
+    /// The session of the console user for whom this request is made. It can be trusted because it
+    /// comes from the request's extensions, which a client cannot set.
     visitor: Option<Session>,
     /// The header that names the user for whom another server forwards the request.
     behalf: Option<HeaderValue>,

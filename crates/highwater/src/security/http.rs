@@ -86,7 +86,7 @@ fn servers(config: &Config) -> Result<Vec<String>, Problem> {
 pub(crate) struct HttpSecurity {
     tls: Option<TlsFiles>,
     rules: String,
-    /// The users as which other servers forward requests.
+    /// The user names under which other servers may forward requests.
     servers: Vec<String>,
     /// Whether requests must authenticate.
     login: bool,

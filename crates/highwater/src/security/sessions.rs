@@ -26,7 +26,8 @@ fn random() -> Option<String> {
 }
 
 impl Sessions {
-    /// Returns `None` if the operating system supplies no random bytes.
+    /// Creates an empty session store. Returns `None` if the operating system supplies no random
+    /// bytes.
     pub(crate) fn new() -> Option<Self> {
         let form_key = hmac::Key::new(hmac::HMAC_SHA256, random()?.as_bytes());
         Some(Self { open: Mutex::default(), form_key })
@@ -56,7 +57,7 @@ impl Sessions {
         self.open.lock().remove(secret);
     }
 
-    /// Returns the token that the forms of `owner` must carry.
+    /// Returns the CSRF token that the forms of `owner` must carry.
     pub(crate) fn form_token(&self, owner: &str) -> String {
         BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.form_key, owner.as_bytes()))
     }

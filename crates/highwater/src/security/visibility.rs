@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::roles::{ANY, segments};
 
-/// A response that has parts with their own permissions.
+/// A kind of response that must be filtered, because its parts need separate permissions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Listing {
     Connectors,
@@ -27,14 +27,16 @@ pub(crate) fn sees_all_parts(pass: &Session) -> bool {
     [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
 }
 
-/// The names and sizes of the server's own topics belong to the cluster.
+/// Returns true if the user may describe the resource. Internal topics always pass, because their
+/// names and sizes count as information about the cluster.
 fn describes(pass: &Session, resource: Resource<'_>) -> bool {
     matches!(resource, Resource::Topic(name) if is_internal(name))
         || pass.allows(Operation::Describe, resource)
 }
 
 impl Listing {
-    /// Returns `None` if the permission for the path covers the whole response.
+    /// Returns the kind of listing that a request asks for, or `None` if the permission for the
+    /// path covers the whole response.
     pub(crate) fn of(method: &Method, path: &str) -> Option<Self> {
         if method != Method::GET {
             return None;
@@ -141,7 +143,8 @@ fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
     }
 }
 
-/// Keeps only the details that the stream's status shows too. The error of an unreadable stream is one.
+/// Removes the details that a stream's status does not also show, unless the user may read the
+/// stream's configuration. The error of an unreadable stream is kept.
 fn hide_stream_details(item: &mut Value, pass: &Session) {
     let is_open = item["status"] == "unreadable"
         || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));
@@ -174,7 +177,8 @@ fn filter_findings(report: &mut Value, pass: &Session) {
     }
 }
 
-/// Decides on one line of Prometheus' text format by its labels.
+/// Returns true if the user may describe every connector, stream and topic in the labels of one
+/// Prometheus text line.
 fn shows_series(line: &str, pass: &Session) -> bool {
     let labels = line.split_once('{').filter(|_| !line.starts_with('#'));
     let mut rest = labels.map_or("", |(_, labels)| labels);

@@ -82,7 +82,8 @@ pub(crate) fn found(opening: &Opening) -> String {
     }
 }
 
-/// Says whether all records survived. Returns `None` after a clean shutdown without damage.
+/// Describes whether recovery preserved all records. Returns `None` after a clean shutdown without
+/// damage.
 fn whole_log(unclean: usize, cut: usize, offline: usize) -> Option<String> {
     match (unclean, cut, offline) {
         (0, 0, 0) => None,

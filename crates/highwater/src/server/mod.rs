@@ -344,7 +344,8 @@ async fn start_streams(
         .map_err(|error| CliError::new(Exit::Failed, "STREAMS_START", error.to_string()))
 }
 
-/// Tells the worker which user the gate has authenticated, for the history of moves.
+/// Passes the authenticated user's name to the worker, which records it in the history of offset
+/// moves.
 async fn with_requester(mut request: axum::extract::Request) -> axum::extract::Request {
     let user = match request.extensions().get::<Session>().map(Session::principal) {
         Some(Principal::User(name)) => Some(name.to_string()),

@@ -263,7 +263,8 @@ async fn a_paused_snapshot_waits_across_a_kill_while_changes_flow() {
     assert!(matches!(read[..], [row] if row.contains(r#"{"id":2}"#)), "{read:?}");
 }
 
-/// The first server creates the slot, and has Kafka Connect's REST API.
+/// The old server stands in for Kafka Connect: it creates the replication slot and serves the same
+/// REST API.
 #[tokio::test]
 async fn an_import_continues_where_the_other_worker_stopped() {
     let (name, client) = PostgresServer::shared().database().await;
@@ -319,7 +320,8 @@ async fn an_import_continues_where_the_other_worker_stopped() {
     assert!(text(&refused).contains("would drop its slot"), "{}", text(&refused));
 }
 
-/// Serves a stopped connector with Debezium's form of an offset. Returns the URL.
+/// Starts a mock Kafka Connect that reports a stopped connector with an offset in Debezium's
+/// format. Returns its URL.
 fn connect_with(config: &str, offsets: &Value) -> String {
     use std::io::{BufRead as _, BufReader, Write as _};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -12,7 +12,8 @@ fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// Starts a server whose home folder is `dir`, from settings as Windows saves them.
+/// Starts a server whose home folder is `dir`. Its settings file is written in UTF-16, as Windows
+/// tools save it.
 pub fn server(dir: &TempDir, settings: &str) -> Server {
     let listeners = "kafka.listen = \"localhost:0\"\nhttp.listen = \"localhost:0\"";
     let settings =

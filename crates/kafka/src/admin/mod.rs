@@ -225,8 +225,8 @@ impl Admin {
         answer.cluster_id.ok_or_else(|| KafkaError::Unsupported { what: "cluster ids".to_owned() })
     }
 
-    /// Checks that the cluster supports every API version that this client needs. Positions contain
-    /// topic ids, so the minimum is Kafka 2.8.
+    /// Checks that the cluster supports every API version that this client needs. The minimum is
+    /// Kafka 2.8, because stored read positions contain topic ids.
     ///
     /// # Errors
     /// Returns [`KafkaError::Unsupported`] naming the missing feature, or the error of the failed
@@ -384,7 +384,7 @@ async fn describe_config(cluster: &Cluster, name: &str) -> Result<DescribeConfig
     Ok(told)
 }
 
-/// Like [`check`], but an unknown topic is a final error.
+/// Like [`check`], but an unknown topic is a non-retriable error.
 fn check_existing(
     code: ErrorCode,
     message: Option<&str>,

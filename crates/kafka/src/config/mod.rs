@@ -164,8 +164,8 @@ impl Settings {
         Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
     }
 
-    /// Rejects settings with `prefix` if the protocol would ignore them. A user who sets a password
-    /// expects it to be used.
+    /// Rejects settings that start with `prefix` unless `counts` is true, which means that the
+    /// security protocol uses them. A user who sets a password expects it to be used.
     fn refuse_idle(&mut self, protocol: &str, prefix: &str, counts: bool) {
         let idle = self.values.keys().find(|key| key.starts_with(prefix)).cloned();
         if let (Some(key), false) = (idle, counts) {

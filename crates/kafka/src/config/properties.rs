@@ -158,7 +158,8 @@ mod tests {
         assert_eq!(parse("a=b\\").unwrap()["a"], "b");
     }
 
-    /// Substituting another character would silently change a password.
+    /// An invalid escape must be an error, because substituting another character would silently
+    /// change a password.
     #[test]
     fn invalid_unicode_escape_is_rejected_with_its_line_number() {
         assert_eq!(parse("a=\\ud83d\\ude00").unwrap()["a"], "\u{1f600}");

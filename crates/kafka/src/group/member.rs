@@ -52,8 +52,8 @@ pub struct MemberSettings {
     pub session_timeout: Duration,
     /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// Maximum time that a rebalance waits for this member. It also limits the time between the
-    /// owner's liveness signals.
+    /// Maximum time that a rebalance waits for this member. It also limits the time between
+    /// liveness signals from the code that owns the member.
     pub rebalance_timeout: Duration,
     /// Interval between checks for a stale assignment.
     pub refresh_interval: Duration,
@@ -200,7 +200,7 @@ impl Member {
         self.events.try_recv().ok()
     }
 
-    /// Signals that the owner is alive.
+    /// Signals that the code that owns this member is still making progress.
     pub fn hear(&self) {
         *self.heard.lock() = Instant::now();
     }
@@ -232,7 +232,7 @@ struct MemberTask<P> {
     /// connection with a pending JoinGroup.
     beats: Arc<Coordinator>,
     lease: Lease,
-    /// Time of the owner's last liveness signal.
+    /// Time of the last liveness signal from the code that owns the member.
     owner: Arc<Mutex<Instant>>,
     events: mpsc::Sender<GroupEvent>,
 }
@@ -391,7 +391,8 @@ impl<P: GroupProtocol> MemberTask<P> {
         }
     }
 
-    /// Keeps the assignment alive. Returns `None` to rejoin, or `Some` to leave.
+    /// Sends heartbeats and watches for a rebalance while the member has its assignment. Returns
+    /// `None` if the member must rejoin, or `Some` if it must leave.
     async fn hold(
         &mut self,
         orders: &mut mpsc::Receiver<MemberCommand>,

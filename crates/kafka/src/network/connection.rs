@@ -382,7 +382,9 @@ impl Connection {
     }
 }
 
-/// Returns the broker's versions of each API, without those whose transaction rules the writer must not use.
+/// Returns the broker's version range for each API. Produce is capped at version 11, because
+/// version 12 adds partitions to a transaction implicitly. EndTxn is capped at version 4 unless the
+/// cluster has enabled `transaction.version` 2.
 fn usable_versions(answer: &ApiVersionsResponse) -> HashMap<i16, (i16, i16)> {
     let mut features = answer.finalized_features.iter();
     let bumps_epoch =

@@ -21,7 +21,8 @@ use crate::OutgoingRecord;
 /// remember this many per producer (KIP-98), and a resent batch must still be among them.
 const IN_FLIGHT: usize = 5;
 
-/// Room for the lengths in a batch's last record, which [`OutgoingRecord::size`] does not count.
+/// Extra bytes reserved in a batch's buffer for the length fields of its last record, which
+/// [`OutgoingRecord::size`] does not count.
 const FRAMING: usize = 1 << 10;
 
 /// Time without an acknowledgement after which a partition sends only one batch at first. A broker
@@ -29,14 +30,16 @@ const FRAMING: usize = 1 << 10;
 /// a rejected batch.
 const WARM: Duration = Duration::from_secs(60);
 
-/// The longest linger that an idle writer skips. A longer one was chosen to save requests.
+/// The longest linger time that an idle writer skips. A longer setting is honoured, because the
+/// user chose it to save requests.
 const SKIPPED_LINGER: Duration = Duration::from_millis(5);
 
-/// The most batches in flight that were sent without lingering. The second is in the log when the first one's
-/// fsync ends, so the next fsync starts at once.
+/// A batch may skip the linger only while fewer than this many are in flight. With two, the second
+/// batch reaches the broker's log during the first one's fsync, so the next fsync starts at once.
 const EAGER_BATCHES: usize = 2;
 
-/// After a batch of this size the flow is heavy, and lingering saves enough to be worth its delay.
+/// Batch size in bytes from which traffic counts as heavy. After such a batch, lingering saves
+/// enough to be worth its delay.
 const HEAVY_BYTES: usize = 32 << 10;
 
 /// Time for which the last batch's size is used to predict the next one's.
@@ -67,7 +70,7 @@ pub(super) struct Run {
     pub(super) count: u64,
 }
 
-/// A batch that has not been sealed yet.
+/// A batch that still accepts records and has no sequence number yet.
 #[derive(Debug)]
 struct Filling {
     builder: BatchBuilder,
@@ -108,11 +111,12 @@ pub(super) struct BatchQueue {
     /// Offset of a stored batch that precedes all unacknowledged batches. A search of the log
     /// starts here.
     pub(super) landmark: Option<i64>,
-    /// Whether the filling batches are sent without lingering.
+    /// Whether the batches that still accept records are sent without lingering.
     hurried: bool,
     /// Whether the partition has been added to the open transaction.
     pub(super) enlisted: bool,
-    /// Whether the queue has ever received offset records. Every transaction ends with one.
+    /// Whether the queue has ever received records that store source offsets. Every transaction
+    /// ends with such a record.
     takes_offsets: bool,
     /// The latest retriable error, for the delivery timeout's message.
     pub(super) trouble: Option<String>,
@@ -167,7 +171,7 @@ impl BatchQueue {
         !fits
     }
 
-    /// Makes the filling batches due immediately.
+    /// Makes the batches that still accept records due immediately, without lingering.
     pub(super) fn hurry(&mut self) {
         self.hurried = !self.filling.is_empty();
     }
@@ -199,7 +203,8 @@ impl BatchQueue {
         !self.enlisted && (self.is_busy() || self.takes_offsets)
     }
 
-    /// Returns the time at which the oldest filling batch is due, or `None` if there is none.
+    /// Returns the time at which the oldest unsealed batch must be sent, or `None` if there is no
+    /// such batch.
     pub(super) fn due(&self, linger: Duration) -> Option<Instant> {
         let first = self.filling.front()?;
         let now = self.hurried || self.filling.len() > 1;
@@ -377,7 +382,7 @@ impl Sealed {
         ])
     }
 
-    /// Builds a batch that replaces part of one in flight.
+    /// Encodes `records` as a new batch that replaces part of an in-flight batch.
     fn anew(
         records: &[Record],
         runs: Vec<Run>,

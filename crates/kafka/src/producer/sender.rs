@@ -84,7 +84,8 @@ pub(super) struct Sender {
     enlisting: bool,
     /// Time at which the cluster first reported each queue's partition as unknown.
     unknown: HashMap<usize, Instant>,
-    /// The first queue that found its connection full: it is served first when there is room.
+    /// Index of the first queue that found its connection full. That queue is served first when
+    /// there is room.
     passed_over: Option<usize>,
     events: JoinSet<Event>,
 }

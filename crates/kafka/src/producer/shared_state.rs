@@ -126,7 +126,8 @@ impl State {
         self.queues.iter().any(|queue| queue.enlisted)
     }
 
-    /// Prepares for the next transaction, under the `next` producer if the coordinator named one.
+    /// Resets the queues for the next transaction. `next` is the new producer id and epoch, if the
+    /// coordinator assigned them.
     pub(super) fn end_transaction(&mut self, next: Option<Producer>) {
         let is_new_id = next.zip(self.producer).is_some_and(|(next, last)| next.id != last.id);
         for queue in &mut self.queues {
@@ -138,7 +139,7 @@ impl State {
         self.producer = next.or(self.producer);
     }
 
-    /// Makes all filling batches due immediately.
+    /// Makes all batches that still accept records due immediately, without lingering.
     pub(super) fn hurry(&mut self) {
         for queue in &mut self.queues {
             queue.hurry();

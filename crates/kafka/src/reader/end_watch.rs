@@ -28,8 +28,8 @@ use crate::reader::{Fetched, OffsetSpec, Watermarks};
 /// offset, is noticed within this time.
 const HOLD: Duration = Duration::from_millis(500);
 
-/// Pause after `BURST` responses within this same interval, so that a burst of appends is reported
-/// once.
+/// Pause before the next poll once more than `BURST` responses arrive within this duration, so that
+/// a burst of appends is reported once.
 const GATHER: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
@@ -37,7 +37,8 @@ const BURST: u32 = 3;
 /// pause.
 const POLLED_BYTES: i32 = 32 << 10;
 
-/// The time for which a poll's records can replace a fetch. Older ones may be of a topic that was recreated since.
+/// Maximum age at which records from a poll are reused instead of fetched again. Older records may
+/// belong to a topic that has since been recreated.
 const FRESH: Duration = Duration::from_millis(50);
 
 type Partition = (String, i32);

@@ -190,8 +190,8 @@ impl Reader {
         self.watches.watch(topic, partition).await
     }
 
-    /// Returns committed records from `offset` on if the long poll of [`Self::watch`] has just received them.
-    /// This saves a reader at the end of the log a fetch.
+    /// Returns committed records from `offset` on if the long poll of [`Self::watch`] has just
+    /// received them. A reader at the end of the log then needs no separate fetch.
     pub fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
         self.polled_at(topic, partition, offset, Instant::now())
     }

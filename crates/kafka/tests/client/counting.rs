@@ -15,7 +15,8 @@ const SETTINGS: ReaderSettings = ReaderSettings {
     retry_for: Duration::from_millis(500),
 };
 
-/// The recorder is thread-local, and the client's runtime runs on the same thread.
+/// Uses a thread-local metrics recorder, which works because the client's runtime runs on the
+/// test's thread.
 #[tokio::test]
 async fn connections_and_request_timeouts_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();

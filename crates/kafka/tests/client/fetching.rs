@@ -61,7 +61,8 @@ fn refusal(error_code: ErrorCode) -> PartitionData {
     PartitionData { error_code, high_watermark: -1, ..Default::default() }
 }
 
-/// Answers fetches as given, and the rest with [`Asked::basics`].
+/// Starts a fake broker that answers fetches with `answer`, and other requests with
+/// [`Asked::basics`].
 async fn fetching(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Fake {
     Fake::start(move |asked| match asked.header.api_key {
         ApiKey::Fetch => answer(asked),

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::contract::{SOON, record};
 use crate::fake::{Asked, Fake, metadata};
 
-/// More than the in-flight request limit of one connection.
+/// Partition count of the test topic. It exceeds the in-flight request limit of one connection.
 const PARTITIONS: i32 = 200;
 
 fn topic(port: u16) -> MetadataResponse {

@@ -41,7 +41,8 @@ keeps! {
     refuses_a_record_above_its_own_limit
 }
 
-/// Needs its own node: one that had the topic before was seen to remember the earlier batches.
+/// Runs on its own Kafka node, because a node that had the topic before was seen to remember the
+/// earlier batches.
 #[tokio::test(flavor = "multi_thread")]
 async fn writer_finds_batches_that_apache_kafka_stored_but_forgot() {
     contract::finds_what_a_broker_stored_and_forgot(at_least_once, &mut Server::apache().await)

@@ -13,8 +13,8 @@ use crate::partition::recovery::recovery_point;
 use std::sync::atomic::Ordering;
 
 /// Name of the cleaner checkpoint file. Version 0.1.0 wrote `cleaner-offset-checkpoint`, and could
-/// move it past a tombstone without removing the key's older values. That file is ignored, so that
-/// the next pass removes them before the tombstone expires.
+/// advance that checkpoint past a tombstone without removing the key's older values. The old file
+/// is ignored, so that the next pass removes those values before the tombstone expires.
 const CLEANED_TO: &str = "cleaner-checkpoint";
 const POINT: &str = "compaction-point";
 
@@ -26,7 +26,8 @@ impl PartitionDir {
         Ok(content.and_then(|content| recovery_point::parse(&content)).unwrap_or(0))
     }
 
-    /// Durably raises the compaction point to at least `offset`.
+    /// Durably raises the compaction point, below which batches may be missing, to at least
+    /// `offset`.
     pub(crate) fn raise_compaction_point(&self, offset: i64) -> Result<(), LogError> {
         // Write even an unchanged value: if an earlier fsync failed, the value just read may not be
         // durable.
@@ -40,8 +41,9 @@ impl PartitionDir {
         self.put_offset(CLEANED_TO, offset)
     }
 
-    /// Caps both checkpoints at `log_end`, because later appends are not compacted, and returns the
-    /// cleaner checkpoint. Changes are durable after the folder is synced.
+    /// Caps the compaction point and the cleaner checkpoint at `log_end`, because later appends are
+    /// not compacted. Returns the cleaner checkpoint. Changes are durable after the folder is
+    /// synced.
     pub(crate) fn settle_cleaned(&self, log_end: i64) -> Result<Option<i64>, LogError> {
         if self.read_compaction_point()? > log_end {
             let text = recovery_point::to_text(log_end);

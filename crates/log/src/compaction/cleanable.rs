@@ -27,7 +27,7 @@ pub(crate) struct Bounds {
     pub(crate) cleaned_to: Option<i64>,
 }
 
-/// The part of a partition that a pass would cover.
+/// The part of a partition that a compaction pass would cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Cleanable {
     /// The first uncompacted offset. The pass also rewrites the already compacted records below it.

@@ -86,7 +86,7 @@ impl CleanedTransactions {
         }
     }
 
-    /// Tracks the aborted transactions that are open at this batch.
+    /// Marks as ongoing the aborted transactions that are open at this batch.
     fn reach(&mut self, header: &BatchHeader) {
         while let Some(Reverse((first_offset, last_offset, producer_id, last_stable_offset))) =
             self.ahead.peek().copied().filter(|Reverse(next)| next.0 <= header.last_offset())

@@ -20,7 +20,8 @@ use crate::partition::truncate::KINDS;
 use crate::segment::Segment;
 use crate::segment::scan::{Depth, Scan, Step};
 
-/// Suffix of the data file of a committed swap.
+/// Suffix of a compacted data file that is committed to replace the old segments, but does not have
+/// its final name yet.
 const SWAP: &str = ".swap";
 
 /// The index files, which are replaced with the data or rebuilt from it.
@@ -79,7 +80,8 @@ impl PartitionDir {
         self.fs.rename(&from, &to).map_err(LogError::io("rename", &from))
     }
 
-    /// Commits the swap. After an error, the old segments remain in effect.
+    /// Commits the replacement of the old segments by renaming the compacted data file to `.swap`.
+    /// After an error, the old segments remain in effect.
     fn begin_swap(&self, base: i64) -> Result<(), LogError> {
         let log = self.path(base, FileKind::Log);
         let swap = with_ending(&log, SWAP);

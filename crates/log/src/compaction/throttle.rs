@@ -14,7 +14,7 @@ const BURST: Duration = Duration::from_millis(100);
 pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
     stop: Stop,
-    /// The time at which the bytes counted so far are within the rate.
+    /// The time until which the bytes counted so far use up the allowed rate.
     busy_until: Mutex<Instant>,
 }
 

@@ -19,30 +19,34 @@ use crate::LogError;
 
 const FILES: [&str; 2] = ["disk-reserve.1", "disk-reserve.2"];
 
-/// Files without blocks in each half. A new segment needs five inodes before retention frees any.
+/// Number of empty files that reserve inodes in each half of the disk reserve. A new segment needs
+/// five inodes before retention frees any.
 const SPARE_INODES: u64 = 8;
 
-/// The reserve grows in steps of this many bytes, so that it keeps what it can get.
+/// Allocation step of the disk reserve, in bytes. Small steps let the reserve take whatever space
+/// is free, even if that is less than it needs.
 pub(crate) const STEP: u64 = 64 << 10;
 
-/// The reserve takes at most this fraction of its volume.
+/// Divisor of the volume's size that gives the maximum size of the disk reserve.
 const VOLUME_DIVISOR: u64 = 32;
 
 /// The reason for using the reserve, which decides how much of it is available.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
-    /// Keeps the server manageable, but frees nothing. May use half.
+    /// An operation that keeps the server manageable but frees no space. It may use half of the
+    /// reserve.
     Control,
-    /// Frees space. May use everything.
+    /// An operation that frees space. It may use the whole reserve.
     Cleanup,
 }
 
-/// The reserve of one data directory.
+/// Disk space set aside in a data directory, so that topics can be deleted and retention can be
+/// lowered on a full disk.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     fs: Arc<dyn FileSystem>,
     pub(crate) dir: PathBuf,
-    /// The size of each file; 0 if there is no reserve.
+    /// Size of each of the two reserve files, in bytes; 0 if there is no reserve.
     file_bytes: u64,
     state: Mutex<State>,
     is_short: AtomicBool,
@@ -54,7 +58,8 @@ struct State {
     loans: usize,
 }
 
-/// Released space. The reserve is refilled when the last loan is dropped.
+/// A guard that keeps reserved disk space released for an operation. The reserve is refilled when
+/// the last guard is dropped.
 pub(crate) struct Loan<'a>(&'a Reserve);
 
 impl Reserve {
@@ -67,7 +72,8 @@ impl Reserve {
         Self { fs, dir: dir.to_owned(), file_bytes, state, is_short }
     }
 
-    /// Returns true while some of the reserve is lent or could not be allocated.
+    /// Returns true while part of the reserve is released for an operation or could not be
+    /// allocated.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
@@ -96,7 +102,8 @@ impl Reserve {
         }
     }
 
-    /// Releases space to the file system.
+    /// Releases half or all of the reserve to the file system, depending on `purpose`, until the
+    /// returned guard is dropped.
     pub(crate) fn lend(&self, purpose: Purpose) -> Loan<'_> {
         let files = match purpose {
             Purpose::Control => 1,
@@ -159,7 +166,7 @@ impl Reserve {
     }
 }
 
-/// Returns the paths of the files that only hold an inode for the half at `path`.
+/// Returns the paths of the empty files that reserve inodes alongside the reserve file at `path`.
 fn spares(path: &Path) -> impl Iterator<Item = PathBuf> {
     (0..SPARE_INODES).map(move |number| atomic_file::with_ending(path, &format!(".{number}")))
 }

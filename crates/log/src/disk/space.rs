@@ -13,19 +13,23 @@ use super::fs::Volume;
 use super::reserve::{Reserve, STEP};
 use crate::LogError;
 
-/// A rejected append counts as proof of a full log for this long, in milliseconds. Writers retry sooner.
+/// Time for which the log counts as full after a rejected append, in milliseconds. Writers retry
+/// within this time.
 const RECENT_MS: i64 = 5000;
 
-/// After that time, this much room ends the condition even if the rejected append was larger.
+/// Free bytes at which the log no longer counts as full once `RECENT_MS` has passed, even if the
+/// rejected append was larger.
 const ENOUGH_ROOM: u64 = 1 << 20;
 
-/// Control topics may exceed the limit by this many bytes.
+/// Bytes by which control topics, which an operator needs to manage a full server, may exceed the
+/// log's size limit.
 const CONTROL_HEADROOM: u64 = 16 << 20;
 
-/// A segment takes at most this fraction of the limit, because retention frees only whole segments.
+/// Divisor of the log's size limit that gives the maximum segment size. Segments must be small
+/// because retention frees only whole segments.
 const SEGMENT_DIVISOR: u64 = 16;
 
-/// The limit never makes segments smaller than this.
+/// Lower bound on the maximum segment size that is derived from the log's size limit, in bytes.
 const MIN_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The log's use of its disk.
@@ -44,7 +48,7 @@ pub struct Usage {
 /// The condition of a log that rejects appends for lack of space.
 #[derive(Clone, Debug)]
 pub struct Full {
-    /// The time at which it was first observed, in milliseconds since 1970.
+    /// The time at which the log was first found full, in milliseconds since 1970.
     pub since_ms: i64,
     /// [`LogError::TotalLimit`] or [`LogError::NoSpace`].
     pub cause: LogError,
@@ -55,7 +59,7 @@ pub struct Full {
 pub(crate) struct Rejection {
     pub(crate) at_ms: i64,
     pub(crate) bytes: u64,
-    /// True if the disk rejected it, and not the limit.
+    /// True if the cause was a full disk, and false if it was the log's size limit.
     pub(crate) is_by_disk: bool,
 }
 
@@ -168,7 +172,7 @@ impl Space {
 }
 
 impl PartitionUsage {
-    /// Creates the share of an empty partition.
+    /// Creates the size counter of an empty partition.
     pub(crate) fn new(space: Arc<Space>) -> Self {
         Self { space, held: AtomicU64::new(0) }
     }

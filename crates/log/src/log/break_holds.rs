@@ -10,8 +10,8 @@ use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
 impl Inner {
-    /// Marks the holds whose records were deleted as broken. It compares holds with the log start
-    /// offsets, so that a crash cannot hide a broken hold.
+    /// Marks retention holds as broken if records that they protect were deleted. The holds are
+    /// compared with the log start offsets, so that a crash cannot hide a broken hold.
     pub(crate) fn mark_broken_holds(&self, now_ms: i64) {
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         for topic in topics.iter().filter(|topic| !topic.info.config.holds.is_empty()) {
@@ -47,8 +47,9 @@ impl Inner {
         Ok(())
     }
 
-    /// Breaks the holds of the topic that frees the most space, as a last resort when appends are
-    /// rejected. Returns the number of deleted segments.
+    /// Runs retention on one topic while ignoring its retention holds, as a last resort when
+    /// appends are rejected. Picks the topic where this frees the most space. Returns the number of
+    /// deleted segments.
     pub(crate) fn break_holds(&self, now_ms: i64) -> usize {
         let works = self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
         let spare =
@@ -68,7 +69,7 @@ impl Inner {
 }
 
 impl Topic {
-    /// Returns the names of the holds that have lost records.
+    /// Returns the names of the retention holds that protect records which have been deleted.
     fn broken_holds(&self, now_ms: i64) -> Vec<String> {
         let gone = |hold: &&Hold| {
             (0..).zip(&self.partitions).any(|(index, partition)| {

@@ -120,7 +120,7 @@ pub(crate) struct Topic {
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     next: i64,
-    /// The first id that is not reserved on disk.
+    /// The first producer id that is not reserved on disk.
     pub(crate) end: i64,
 }
 
@@ -518,7 +518,7 @@ impl Inner {
         hold::check_new(config, &topic.info.config, &log_starts)
     }
 
-    /// Rejects the deletion of a topic that has held records (rule L7).
+    /// Rejects the deletion of a topic whose records are protected by a retention hold (rule L7).
     fn check_not_held(&self, name: &str) -> Result<(), LogError> {
         let topics = self.topics.read();
         let partitions = topics.get(name).into_iter().flat_map(|topic| &topic.partitions);
@@ -618,9 +618,9 @@ impl Inner {
         site!("topic_made.folder", self.sync_dir())
     }
 
-    /// Removes an unfinished topic's files, then its catalog entry. The unfinished state must
-    /// already be durable, through the catalog change or, at startup, the sync that removed the
-    /// clean-shutdown marker.
+    /// Removes the files and then the catalog entry of a topic that is marked unfinished (partly
+    /// created or deleted). That state must already be durable, through the catalog change or, at
+    /// startup, the sync that removed the clean-shutdown marker.
     pub(crate) fn discard(
         &self,
         catalog: &mut Catalog,

@@ -94,7 +94,7 @@ impl FlushQueue {
 }
 
 impl Partition {
-    /// Asks the pool for a sync.
+    /// Asks the flush thread pool to sync this partition.
     pub(crate) fn request_flush(&self) {
         let mut turn = self.turn.lock();
         match *turn {

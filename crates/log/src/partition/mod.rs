@@ -292,8 +292,9 @@ impl Partition {
         *self.positions.lock()
     }
 
-    /// Locks the positions so that they cannot move. Only a backup holds this lock for several
-    /// partitions at once, and it takes no other lock meanwhile.
+    /// Locks the partition's log end, watermarks and other positions so that they cannot move. Only
+    /// a backup holds this lock for several partitions at once, and it takes no other lock
+    /// meanwhile.
     pub(crate) fn hold_positions(&self) -> MutexGuard<'_, Positions> {
         self.positions.lock()
     }

@@ -3,7 +3,7 @@
 use crate::segment::end::LogPosition;
 use crate::{Flush, PartitionState, Watermarks};
 
-/// The positions of one partition.
+/// The log start, log end, synced end and watermarks of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Positions {
     pub(crate) log_start: i64,
@@ -13,7 +13,8 @@ pub(crate) struct Positions {
     pub(crate) synced: LogPosition,
     /// The high watermark. It moves back only on truncation.
     pub(crate) shown: LogPosition,
-    /// The last stable offset: the start of the first unstable transaction, or `shown`.
+    /// The last stable offset: the start of the first transaction that is open or whose marker is
+    /// not yet visible, or else the high watermark.
     pub(crate) stable: LogPosition,
     pub(crate) leader_epoch: i32,
     pub(crate) state: PartitionState,
@@ -43,8 +44,9 @@ impl Positions {
         }
     }
 
-    /// Sets the last stable offset to the start of the first unstable transaction, or to the log
-    /// start if that is higher.
+    /// Updates the last stable offset. `unstable` is the start of the first transaction that is
+    /// open or whose marker is not yet visible. That start is used, raised to the log start if
+    /// necessary; without one below the high watermark, the high watermark is used.
     pub(crate) fn hold(&mut self, unstable: Option<LogPosition>) {
         self.stable = match unstable {
             Some(first) if first.offset < self.shown.offset => {

@@ -56,8 +56,8 @@ impl PartitionDir {
         Ok(())
     }
 
-    /// Returns the pending truncation of this leader epoch. Those of earlier epochs are already
-    /// complete.
+    /// Returns the position of the pending truncation that was recorded in leader epoch `epoch`, if
+    /// any. Truncations of earlier epochs are already complete.
     pub(crate) fn noted_cut(&self, epoch: i32) -> Result<Option<LogPosition>, LogError> {
         let notes = self.notes()?;
         let noted = notes.iter().filter_map(|name| parse(name)).filter(|note| note.0 == epoch);

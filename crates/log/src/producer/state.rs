@@ -198,8 +198,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Returns `None` if the batch has the expected sequence number, or the result for a duplicate.
-    /// A gap is an error.
+    /// Checks a batch's sequence number. Returns `None` if it is the expected one, or the detection
+    /// result if the batch is a duplicate. A gap is an error.
     fn check_sequence(&self, batch: &Sequenced) -> Result<Option<DuplicateCheck>, LogError> {
         let expected = match self.batches.back() {
             Some(newest) if batch.epoch == self.epoch => after(newest.last),

@@ -23,13 +23,14 @@ pub struct ProducerState {
     pub producer_id: i64,
     /// The newest epoch seen.
     pub producer_epoch: i16,
-    /// The sequence number of its last record; -1 if none is known in this epoch.
+    /// The sequence number of the producer's last record; -1 if none is known in this epoch.
     pub last_sequence: i32,
-    /// The timestamp of its last batch or marker, in milliseconds since 1970.
+    /// The timestamp of the producer's last batch or marker, in milliseconds since 1970.
     pub last_timestamp_ms: i64,
-    /// The epoch of the coordinator that ended its last transaction; -1 if none is known.
+    /// The epoch of the coordinator that ended the producer's last transaction; -1 if none is
+    /// known.
     pub coordinator_epoch: i32,
-    /// The first offset of its open transaction.
+    /// The first offset of the producer's open transaction.
     pub transaction_start: Option<i64>,
 }
 

@@ -10,7 +10,7 @@ use crate::segment::end::LogPosition;
 pub struct OpenTransaction {
     /// The producer that owns the transaction.
     pub producer_id: i64,
-    /// The epoch under which it began.
+    /// The producer epoch under which the transaction began.
     pub producer_epoch: i16,
     /// The transaction's first offset. `read_committed` readers see nothing from this offset on.
     pub first_offset: i64,
@@ -27,7 +27,8 @@ struct UnstableTransaction {
     ended_at: Option<i64>,
 }
 
-/// The unstable transactions, by first offset.
+/// The transactions that are open or whose marker is not yet visible, by first offset. They hold
+/// back the last stable offset.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct UnstableTransactions(BTreeMap<i64, UnstableTransaction>);
 

@@ -31,7 +31,7 @@ pub(crate) struct SegmentEnd {
     /// The maximum timestamp and its offset. They form one value so that readers never see a
     /// mismatched pair (KAFKA-12981).
     pub(crate) greatest: MaxTimestampEntry,
-    /// Position of the last batch that has an index entry.
+    /// Byte position of the last batch that has an index entry.
     pub(crate) indexed_to: u64,
 }
 

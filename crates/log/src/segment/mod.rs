@@ -46,7 +46,8 @@ pub(crate) struct State {
     aborted: u64,
 }
 
-/// One segment. One thread at a time appends, any may read up to its end.
+/// A log segment and its indexes. One thread at a time appends, and any thread may read up to the
+/// segment's end.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,

@@ -10,8 +10,8 @@ use crate::disk::fs::FileSystem;
 /// Bytes of an entry.
 pub(crate) const ENTRY: usize = 8;
 
-/// Kafka's offset index: offset relative to the segment's first, position; both 32 bits, big-endian.
-/// An entry names the last offset of a batch and the position where that batch begins.
+/// Kafka's offset index. An entry is a batch's last offset, relative to the segment's base offset,
+/// and the byte position at which that batch begins. Both are 32 bits, big-endian.
 #[derive(Debug)]
 pub(crate) struct OffsetIndex {
     base_offset: i64,

@@ -28,7 +28,7 @@ pub struct Aborted {
     pub producer_id: i64,
     /// The transaction's first offset.
     pub first_offset: i64,
-    /// The offset of its marker.
+    /// The offset of the transaction's abort marker.
     pub last_offset: i64,
 }
 

@@ -22,13 +22,14 @@ use crate::disk::data_dir::CATALOG;
 use crate::disk::fs::FileSystem;
 use crate::{LogError, Overrides, TopicConfig, TopicInfo};
 
-/// The format of a list that is complete.
+/// Format version of a `topics.json` that contains the whole catalog.
 const COMPLETE: u32 = 1;
 
-/// The format of a list that change files may follow.
+/// Format version of a `topics.json` whose later changes may be in separate `topics.N.json` files.
 const WITH_CHANGES: u32 = 2;
 
-/// A list of at most this many topics is replaced as a whole.
+/// Maximum number of topics for which every change rewrites `topics.json`. A larger catalog writes
+/// changes to separate files.
 const SMALL: usize = 32;
 
 /// The lifecycle state of a topic in the catalog.
@@ -68,7 +69,8 @@ type Topics = BTreeMap<String, Stored>;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Content {
     format: u32,
-    /// The number of the first change file that applies. Only in format 2.
+    /// The number N of the first change file (`topics.N.json`) to apply on top of these topics. Set
+    /// only in format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_change: Option<u64>,
     pub(crate) topics: Topics,
@@ -101,18 +103,19 @@ pub(crate) struct Catalog {
     files: BTreeSet<u64>,
     /// The number of the next change file.
     next: u64,
-    /// The list's `first_change`.
+    /// The number of the first change file to apply, as recorded in `topics.json`.
     first_change: Option<u64>,
-    /// True if the disk may differ from `topics`, so that no change file may build on it.
+    /// True if the files on disk may differ from `topics`. The next change must then rewrite
+    /// `topics.json` instead of adding a change file.
     is_unsure: bool,
 }
 
 impl Catalog {
-    /// Reads the list and applies its change files.
+    /// Reads `topics.json` and applies its change files.
     ///
     /// # Errors
-    /// An I/O error or [`LogError::Damaged`]. A missing list counts as damage if partition folders
-    /// exist, because they would be mistaken for leftovers.
+    /// An I/O error or [`LogError::Damaged`]. A missing `topics.json` counts as damage if partition
+    /// folders exist, because they would be mistaken for leftovers.
     pub(crate) fn open(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, LogError> {
         let path = dir.join(CATALOG);
         let (mut topics, first_change) = match atomic_file::read(fs.as_ref(), &path)? {
@@ -148,7 +151,8 @@ impl Catalog {
         self.replace(topics, None)
     }
 
-    /// Marks a topic as unfinished. The in-memory state changes even if the write fails.
+    /// Marks a topic as unfinished, so that recovery removes its folders. The in-memory state
+    /// changes even if the write fails.
     pub(crate) fn abandon(&mut self, name: &str) -> Result<(), LogError> {
         if let Some(topic) = self.topics.get_mut(name) {
             topic.stage = Stage::Unfinished;
@@ -163,7 +167,7 @@ impl Catalog {
         self.store(Change { name: name.to_owned(), topic: None })
     }
 
-    /// Merges the change files into a list that every release reads.
+    /// Merges the change files into `topics.json`, in the format that every release can read.
     pub(crate) fn merge(&mut self) -> Result<(), LogError> {
         match self.first_change {
             Some(_) => self.replace(self.topics.clone(), None),

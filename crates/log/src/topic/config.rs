@@ -176,8 +176,8 @@ impl TopicConfig {
         })
     }
 
-    /// Rejects a newly set size limit that the log cannot honour. [`Self::parse`] accepts it, so that a
-    /// topic that was stored with it still opens.
+    /// Rejects a changed `max.message.bytes` that exceeds the largest request that the log accepts.
+    /// [`Self::parse`] accepts such a value, so that a topic that was stored with it still opens.
     ///
     /// # Errors
     /// [`LogError::InvalidConfig`].

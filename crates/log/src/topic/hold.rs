@@ -12,7 +12,7 @@ use jiff::Timestamp;
 
 use crate::{LogError, TopicConfig};
 
-/// Prefix of the topic settings that define holds.
+/// Prefix of the topic settings that define retention holds.
 pub const HOLD_PREFIX: &str = "highwater.hold.";
 
 /// Maximum number of holds per topic.
@@ -24,7 +24,8 @@ const MAX_NAME: usize = 100;
 /// Description of a hold's syntax, for error messages.
 pub(super) const FORM: &str = "specify OFFSET, or PARTITION:OFFSET for each held partition, optionally followed by until TIME (such as 2026-12-01T00:00:00Z)";
 
-/// A retention hold on a topic.
+/// A retention hold, which protects a topic's records from a given offset on, regardless of the
+/// topic's retention settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hold {
     /// The hold's name, which identifies its owner or purpose.
@@ -33,8 +34,8 @@ pub struct Hold {
     pub from: HeldFrom,
     /// Expiry time, in milliseconds since 1970.
     pub until_ms: Option<i64>,
-    /// The time at which the log broke the hold, in milliseconds since 1970. A broken hold has no
-    /// effect.
+    /// The time at which the log had to delete held records, in milliseconds since 1970. The hold
+    /// is then broken and has no effect.
     pub broken_ms: Option<i64>,
 }
 

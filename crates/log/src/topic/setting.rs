@@ -99,7 +99,8 @@ const DEFAULT_ONLY: &[(&str, &str)] = &[
     ("remote.log.delete.on.disable", "false"),
 ];
 
-/// Returns Kafka's default for a setting that can have no other value here.
+/// Returns the default of a Kafka setting that Highwater accepts only with its default value.
+/// Returns `None` for other names.
 pub(super) fn only_value(name: &str) -> Option<&'static str> {
     DEFAULT_ONLY.iter().find(|(known, _)| *known == name).map(|(_, default)| *default)
 }

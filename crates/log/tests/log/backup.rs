@@ -64,7 +64,8 @@ fn filled() -> Bench {
     bench
 }
 
-/// The active segment is empty, so the backup's last segment has gaps and is fully scanned.
+/// Covers a backup whose last segment has gaps and is fully scanned, because the active segment is
+/// empty.
 #[test]
 fn compacted_topic_is_restored_with_its_gaps() {
     let bench = Bench::new();

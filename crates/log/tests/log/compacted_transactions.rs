@@ -134,8 +134,8 @@ fn aborted_record_supersedes_nothing_and_is_removed() {
     assert_eq!(keys(&bench.partition())[..2], due[..2]);
 }
 
-/// After the earlier records are removed, the marker is the only trace of the epoch that it
-/// introduced.
+/// Checks that a producer epoch survives when compaction has removed the earlier records and a
+/// transaction marker is its only trace.
 #[test]
 fn epoch_from_a_marker_survives_compaction_and_lost_snapshots() {
     let bench = Bench::new();

@@ -19,8 +19,8 @@ const FORMAT_1: &str = include_str!("formats/1.txt");
 /// A fixture that adds transactions, with their index and snapshot entries.
 const FORMAT_2: &str = include_str!("formats/2.txt");
 
-/// Replaces the catalog of [`FORMAT_2`]: a list without topic `x`, an obsolete change, and changes that
-/// add `x`, and add and remove another topic.
+/// A catalog fixture that replaces the one in [`FORMAT_2`]. It has a topic list without `x`, an
+/// obsolete change file, and change files that add `x` and that add and remove another topic.
 const CATALOG_2: &str = include_str!("formats/catalog-2.txt");
 
 /// Writes the content of every fixture: a topic with a raised log start, a closed and an active

@@ -91,7 +91,7 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Returns the images, for [`Self::next`].
+    /// Returns a reader over the event's row images, to pass to [`Self::next`].
     pub(crate) fn images(&self) -> Reader<'_> {
         Reader(&self.images)
     }

@@ -24,7 +24,8 @@ const MAX_KEPT: usize = 4 << 20;
 const STANDALONE: u8 = 1;
 const HAS_COMMIT_ID: u8 = 2;
 const IS_XA: u8 = 0xC0;
-/// The first phase of a two-phase `ALTER`, or its rollback. Both repeat the statement's text.
+/// The MariaDB GTID event flags for the first phase of a two-phase `ALTER` and for its rollback.
+/// Both repeat the statement's text.
 const UNCOMMITTED_ALTER: u8 = 2 | 8;
 
 /// The events of a transaction that concern tables. They are numbered from 0.

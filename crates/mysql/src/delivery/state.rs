@@ -51,7 +51,8 @@ impl Known {
     }
 }
 
-/// The keys whose changes are delivered. The others are left to the first snapshot.
+/// The range of a table's keys whose changes are delivered. Rows with other keys are left for the
+/// first snapshot to read.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reach {
@@ -261,7 +262,7 @@ impl State {
         self.snapshots.extend((after != Snapshots::default()).then(|| (name.clone(), after)));
     }
 
-    /// Returns the job that a table runs, or runs next.
+    /// Returns the table's current or next snapshot job.
     pub(crate) fn job(&self, name: &TableName) -> Option<&Job> {
         self.snapshots.get(name)?.jobs.front()
     }
@@ -295,7 +296,7 @@ impl State {
         !self.changed.is_empty()
     }
 
-    /// Returns the keys and values of the records for all changes.
+    /// Returns the key and value of a state topic record for each pending change of the state.
     pub(crate) fn take_records(&mut self, generation: Generation) -> Vec<(Bytes, Option<Bytes>)> {
         let mut records: Vec<_> =
             self.journal.take_obsolete(self.stored).map(|key| (key, None)).collect();

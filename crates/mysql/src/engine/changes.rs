@@ -50,8 +50,8 @@ pub(super) struct Open {
     id: String,
     time_us: i64,
     thread: Option<u64>,
-    /// The number of the transaction's events so far. `delivered` is the number that an earlier run
-    /// delivered.
+    /// The number of events seen so far in this transaction. An earlier run of the task has already
+    /// delivered the first `delivered` of them.
     index: u64,
     delivered: u64,
     /// The index of the transaction's first record in the output.

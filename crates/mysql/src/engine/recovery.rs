@@ -68,7 +68,8 @@ impl Engine {
     }
 }
 
-/// Moves a job to the last record of its chunk in the trail. Returns true if that ends the table.
+/// Advances a snapshot job's progress to `last`, the last record of its interrupted chunk that
+/// reached the trail. Returns true if that completes the table.
 fn continue_after(
     job: &mut Job,
     intent: Intent,

@@ -195,7 +195,8 @@ impl Engine {
         self.checkpoint().await.map(drop)
     }
 
-    /// Starts collecting the table's changes, and waits until queries see all earlier changes.
+    /// Starts collecting the table's streamed changes, and waits until queries see all earlier
+    /// changes.
     async fn open_window(&mut self, name: &TableName, layout: &Layout) -> Result<()> {
         let (location, seen) = (self.at.clone(), self.seen.clone());
         self.window = Some(Window::new(name, &layout.definition));

@@ -34,7 +34,7 @@ struct TableChange {
     stale: Option<&'static str>,
     /// `Some` if columns got new types. The flag is true if the statement ran in strict mode.
     retyped: Option<bool>,
-    /// The definition, if the statement changed no column.
+    /// The table's known definition. Set if the statement changed no column.
     unchanged: Option<Known>,
 }
 
@@ -449,7 +449,8 @@ impl Engine {
         })
     }
 
-    /// Prepares the rows after a table map that has not been seen. Returns `None` if they are not captured.
+    /// Prepares to decode the row events that follow a new table map. Returns `None` if the table
+    /// is not captured.
     pub(super) async fn map(
         &mut self,
         open: &Open,

@@ -41,7 +41,9 @@ impl Prepared {
 }
 
 impl Engine {
-    /// Returns the events that take effect with a transaction, if there are any.
+    /// Returns the events that `transaction` commits: its own, or those of the prepared XA
+    /// transaction that it completes. Returns `None` if it only prepares or rolls back an XA
+    /// transaction.
     pub(super) async fn committed_body(
         &mut self,
         transaction: &mut Transaction,

@@ -116,7 +116,9 @@ impl Settings {
         })
     }
 
-    /// Returns the response to a change without rows. `fallback` applies where snapshots are not the default.
+    /// Returns the response to a table that changes without row events. Unless one is configured,
+    /// the response is a snapshot, or `fallback` if the snapshot mode is `no_data` or records are
+    /// transformed.
     pub(crate) fn handling(&self, fallback: ChangeHandling) -> ChangeHandling {
         // Transforms may turn rows into events, which a second snapshot would send again.
         let reads =

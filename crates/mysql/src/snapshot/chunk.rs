@@ -45,9 +45,10 @@ pub(crate) fn key_of(layout: &Layout, row: &[Field<'_>]) -> Option<Vec<String>> 
 #[derive(Debug)]
 pub(crate) struct Window {
     pub(crate) table: TableName,
-    /// The number of all transactions in the window.
+    /// The number of transactions that were streamed while changes were collected, whichever tables
+    /// they changed.
     pub(crate) transactions: u64,
-    /// Whether the window is invalid, so that the chunk must be read again.
+    /// Whether the collected changes are unusable, so that the chunk must be read again.
     pub(crate) is_void: bool,
     names: Vec<String>,
     changes: Vec<[Option<OwnedRow>; 2]>,

@@ -136,7 +136,8 @@ async fn tags_empty_transactions_and_generated_keys_survive_a_purge() {
     );
 }
 
-/// While a commit waits for a replica, it is in the log and no query sees it.
+/// Checks that a snapshot waits for a commit that is in the log but invisible to queries, as it is
+/// while it waits for a replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_waits_for_a_commit_that_is_logged_and_not_visible() {
     for gtids in ["--gtid-mode=ON", "--gtid-mode=OFF"] {

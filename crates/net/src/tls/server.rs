@@ -84,7 +84,8 @@ struct State {
     config: Arc<ServerConfig>,
     ends: i64,
     seen: Stamp,
-    /// A change that has been seen only once.
+    /// The files' metadata after a change that only one refresh has seen so far. The files are
+    /// reloaded when the next refresh sees the same metadata.
     changing: Option<Stamp>,
     fault: Option<TlsError>,
 }
@@ -221,7 +222,8 @@ impl TlsFiles {
     }
 }
 
-/// Returns `None` if the certificate is malformed or its subject is not text.
+/// Returns a DER certificate's expiry in Unix seconds, or `None` if the certificate is malformed or
+/// its subject is not text.
 fn expiry(der: &[u8]) -> Option<i64> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let is_text = certificate.subject().iter_attributes().all(|it| it.as_str().is_ok());

@@ -35,7 +35,7 @@ pub(super) struct Facts {
     /// Pluggable databases that open with their instance.
     pub(super) saved_states: Option<Vec<String>>,
     pub(super) has_fixed_statistics: Option<bool>,
-    /// See [`Inquiry`].
+    /// The views that the user may not read. See [`Inquiry`].
     pub(super) denied: Vec<&'static str>,
     pub(super) failures: Vec<String>,
 }

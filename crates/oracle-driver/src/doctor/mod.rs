@@ -29,7 +29,8 @@ struct RuleInput<'a> {
     facts: Facts,
 }
 
-/// See [`Sessions::examine`](highwater_oracle::Sessions::examine).
+/// Checks the database and returns the doctor's findings. Implements
+/// [`Sessions::examine`](highwater_oracle::Sessions::examine).
 pub(crate) fn examine(
     mut login: Login,
     settings: &Settings,

@@ -16,8 +16,8 @@ use crate::statement::{Statement, quoted};
 /// Limit on the LOB bytes in one fetch, assuming that every LOB has the maximum size.
 const LARGE_BYTES: u64 = 64 << 20;
 
-/// Divisor from fetch size to blocks per sorted range. A range then holds about ten fetches of
-/// typical rows.
+/// Divisor that converts the fetch size in rows to the number of blocks in a ROWID range. A range
+/// then holds about ten fetches of typical rows.
 pub(crate) const ROWS_FOR_A_BLOCK: usize = 4;
 
 pub(crate) type Take<'a> = &'a mut dyn FnMut(TableRow) -> ControlFlow<()>;
@@ -33,7 +33,8 @@ pub(crate) struct TableReader {
     national: Option<NationalCharset>,
     most_rows: usize,
     fetch: FetchSize,
-    /// For queries of keys alone, whose narrow rows must not enlarge the fetches of whole rows.
+    /// The fetch size for queries that select only keys. It is separate so that their narrow rows
+    /// do not enlarge the fetches of whole rows.
     key_fetch: FetchSize,
     /// Cached range boundaries: the table last read by ROWID, the blocks per range, and the
     /// boundaries.
@@ -93,8 +94,8 @@ impl TableReader {
         Ok(())
     }
 
-    /// Returns the ROWID frontiers after `frontier` that divide a table into ranges of `blocks`
-    /// blocks.
+    /// Returns the ROWID boundaries that split the rest of a table, after `frontier`, into ranges
+    /// of `blocks` blocks.
     pub(crate) fn cuts_after(
         &mut self,
         table: &TableName,
@@ -113,7 +114,8 @@ impl TableReader {
         Ok(rest.iter().map(|cut| vec![cut.last_row_id()]).filter(move |cut| cut != frontier))
     }
 
-    /// Reads with one query, up to the frontier `last`. Returns whether the callback stopped the read.
+    /// Reads rows with one query, up to and including the key or ROWID `last`. Returns whether the
+    /// callback stopped the read.
     pub(crate) fn select(
         &mut self,
         read: &TableRead<'_>,

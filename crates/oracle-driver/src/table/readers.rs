@@ -13,19 +13,22 @@ use highwater_oracle::{
 use super::reader::{ROWS_FOR_A_BLOCK, TableReader, Take};
 use crate::link::Login;
 
-/// The intended size of a round by key. The rest of a round is discarded when a chunk ends inside it.
+/// Target size in bytes of one round (a set of ranges fetched in parallel) when reading in key
+/// order. The rest of a round is discarded when a snapshot chunk ends inside it.
 const ROUND_BYTES: usize = 4 << 20;
 
-/// A range is cut short at this size.
+/// Size in bytes at which the read of one range ends early.
 const MAX_RANGE_BYTES: usize = 16 << 20;
 
-/// The rows of a table's first round by key, before their width is known.
+/// Number of rows in a table's first round of parallel reads in key order, before the row size is
+/// known.
 const FIRST_ROUND_ROWS: usize = 4_096;
 
-/// Sizes ranges by ROWID so that a round does not read far beyond a small chunk.
+/// Assumed number of rows per block. Used to size ROWID ranges, so that parallel reads do not go
+/// far beyond a small snapshot chunk.
 const TYPICAL_BLOCK_ROWS: usize = 50;
 
-/// The frontier of a range's last row; `None` for the end of the table.
+/// The key or ROWID at which a range ends, inclusive; `None` for the end of the table.
 type RangeEnd = Option<Vec<String>>;
 
 /// The connections that read tables, each opened when it is first needed.
@@ -33,17 +36,18 @@ pub(crate) struct TableReaders {
     login: Login,
     is_common: bool,
     readers: Vec<TableReader>,
-    /// Lower than configured after a failed login.
+    /// Maximum number of connections. It is lowered from the configured number after a failed
+    /// login.
     max_readers: usize,
-    /// The table that the next two fields are adapted to.
+    /// The table to which `round_rows` and `range_blocks` are adapted.
     table: Option<TableName>,
-    /// The rows of a round by key.
+    /// Number of rows in one round of parallel reads, when reading in key order.
     round_rows: usize,
-    /// The blocks of a range by ROWID.
+    /// Number of blocks in one range, when reading in ROWID order.
     range_blocks: usize,
 }
 
-/// An ordered read from some frontier on.
+/// A read of a table in key or ROWID order, which can continue after any row.
 #[derive(Clone, Copy)]
 struct Scan<'a> {
     read: &'a TableRead<'a>,
@@ -166,7 +170,8 @@ impl TableReaders {
         Ok(cuts.map(Some).chain([None]).take(self.max_readers).collect())
     }
 
-    /// Reads the next keys from their index, and divides them evenly.
+    /// Returns the end keys of the next ranges. Reads the next keys from their index, and divides
+    /// them evenly among the connections.
     fn key_ends(
         &mut self,
         scan: Scan<'_>,
@@ -187,7 +192,8 @@ impl TableReaders {
         Ok(ends)
     }
 
-    /// A failed login is not repeated: the user may be at a session limit, or the account may become locked.
+    /// Opens connections until there are `wanted`, or the maximum. A failed login is not repeated:
+    /// the user may be at a session limit, or the account may become locked.
     fn open(&mut self, wanted: usize) {
         while self.readers.len() < wanted.min(self.max_readers) {
             match TableReader::open(&self.login, self.is_common) {

@@ -7,9 +7,10 @@ use highwater_oracle::{ColumnLayout, ColumnValue, SessionError, TableRead, Table
 use crate::cells::Cells;
 use crate::statement::{Binds, Statement, any_of, joined, qualified, quoted};
 
-/// Selects the rows of a read, up to and including the frontier `last`.
+/// Builds the query for the rows of a read, up to and including the key or ROWID `last`.
 ///
-/// A query by key needs no end: it follows the key's index, and is closed when enough rows came.
+/// A query by key needs no end: it follows the key's index, and is closed when enough rows have
+/// arrived.
 pub(crate) fn query(
     read: &TableRead<'_>,
     last: Option<&[String]>,
@@ -68,7 +69,8 @@ fn conditions(rows: TableRows<'_>, binds: &mut Binds) -> Vec<String> {
     }
 }
 
-/// Negates the condition that starts the next range, so that every row is in exactly one of the two.
+/// Builds the condition for rows up to and including `last`. It negates the condition that starts
+/// the next range, so that every row is in exactly one of the two ranges.
 fn up_to(order: &[ColumnLayout], last: &[String], binds: &mut Binds) -> String {
     if let ([], [row_id]) = (order, last) {
         return format!("ROWID <= {}", binds.add(&**row_id));
@@ -77,12 +79,13 @@ fn up_to(order: &[ColumnLayout], last: &[String], binds: &mut Binds) -> String {
     format!("{} AND NOT {}", index_bound(&key, "<=", binds), after(&key, binds))
 }
 
-/// Compares the key's first column, which limits the index range scan.
+/// Builds a comparison on the key's first column, which limits the index range scan.
 fn index_bound(key: &[(&ColumnLayout, &String)], how: &str, binds: &mut Binds) -> String {
     joined(key.first().map(|first| compared(*first, how, binds)), "")
 }
 
-/// Oracle has no `>` for tuples, so the comparison is written column by column.
+/// Builds the condition for rows whose key is greater than `key`. Oracle has no `>` for tuples, so
+/// the comparison is written column by column.
 fn after(key: &[(&ColumnLayout, &String)], binds: &mut Binds) -> String {
     let above_at = |place: usize| {
         let term =
@@ -151,7 +154,8 @@ fn as_text(row_id: &str) -> String {
     format!("CAST({row_id} AS VARCHAR2(4000))")
 }
 
-/// Decodes a result row. `forms` describes the read's columns.
+/// Decodes a result row. `forms` gives the representation in which each of the read's columns was
+/// selected.
 pub(crate) fn row(
     row: &mut Cells,
     read: &TableRead<'_>,

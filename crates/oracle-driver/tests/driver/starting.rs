@@ -9,7 +9,8 @@ const NO_LOGGING: &str = "CDB_LOG_GROUPS.LOG_GROUP_TYPE=USER LOG GROUP";
 const LONG_NAME: &str = "CDB_TAB_COLS.COLUMN_NAME=A_NAME_OF_THIRTY_ONE_CHARACTERS";
 const JSON: &str = "CDB_TAB_COLS.DATA_TYPE=JSON";
 
-/// The overrides change every column, so the tables have no key that they could break.
+/// Connector settings for tests that override view columns. The overrides change every column, so
+/// the tables have no key that they could break.
 const KEYS: [(&str, &str); 2] = [("cdc.key.missing", "rowid"), ("cdc.snapshot.mode", "none")];
 
 fn keyless() -> Rig {

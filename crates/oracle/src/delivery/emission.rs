@@ -88,8 +88,9 @@ impl Emission {
         self.positions = positions;
     }
 
-    /// Returns the position after this many changes. With metadata, only the `END` record covers the
-    /// last change, because a restart could not write that record alone.
+    /// Returns the position after `changes` changes. With transaction metadata on, only the `END`
+    /// record's position covers the last change, because a restart could not write that record
+    /// alone.
     fn position(&self, changes: u64) -> Arc<dyn Position> {
         let most = self.committed.count.saturating_sub(self.metadata.is_some().into());
         (self.positions)(changes.min(most).max(self.skip))
@@ -110,8 +111,8 @@ impl Emission {
         Ok(self.upcoming.as_mut().filter(|_| self.index >= self.skip))
     }
 
-    /// Returns the next change. A surplus change is reported before the last expected change is
-    /// returned.
+    /// Returns the next change, or fails if the number of changes differs from the transaction's
+    /// count. A surplus change is detected before the last expected change is returned.
     fn next(&mut self) -> Result<Option<Change>, OracleError> {
         if self.upcoming.is_some() {
             return Ok(self.upcoming.take());

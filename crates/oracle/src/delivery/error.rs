@@ -10,7 +10,8 @@ use crate::{Code, OracleError, RedoPoint, TransactionKey, Verb};
 const EXCLUDE: &str = "exclude the column with cdc.columns.exclude, exclude the table with \
      cdc.tables.exclude, or set cdc.on.decode.error=dlq; then reload the table";
 
-/// Returns the error of a row for which excluding a column does not help.
+/// Returns a decode error that concerns a whole row, so its remedy does not suggest excluding a
+/// column.
 fn of_row(what: String) -> OracleError {
     let remedy = "exclude the table with cdc.tables.exclude, or set cdc.on.decode.error=dlq; then reload the table";
     OracleError::new(Code::Decode, what, remedy)

@@ -8,8 +8,8 @@ use crate::mining::table_filter::ColumnFilter;
 use crate::statement::Literal;
 use crate::{ColumnLayout, TableName};
 
-/// Starts the literal of a hashed value. The rules may change before the commit, so a hash must never
-/// be taken for a value, or a value for a hash.
+/// Prefix that identifies a buffered literal as a hash. The masking rules may change before the
+/// commit, so a hash must never be mistaken for a value, or a value for a hash.
 const MARK: &str = "HIGHWATER.HASHED('";
 
 /// Returns the hash that replaces a column's values. Only character columns are hashed.
@@ -46,7 +46,7 @@ pub(super) fn digits(hash: &Hash, literal: &Literal<'_>) -> Option<String> {
     }
 }
 
-/// Returns the form in which a hash is buffered.
+/// Wraps a hash in the marker text with which it is buffered.
 pub(crate) fn marked(digits: &str) -> String {
     format!("{MARK}{digits}')")
 }

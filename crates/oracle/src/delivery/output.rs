@@ -41,7 +41,8 @@ pub enum OversizedLob {
     Placeholder,
 }
 
-/// The settings that Debezium's keys select. The default is Highwater's own format.
+/// Record settings read from the Debezium-compatible configuration keys. The default is Highwater's
+/// own format.
 #[derive(Clone, Debug, Default)]
 pub struct DebeziumSettings {
     /// The settings that all database sources share.
@@ -54,7 +55,8 @@ pub struct DebeziumSettings {
     pub skips_truncate: bool,
     /// The row operations listed in `skipped.operations`.
     pub skipped: Vec<Verb>,
-    /// The service in upper case, by which Debezium names a database without containers.
+    /// The service name in upper case. Debezium uses it as the name of a database without
+    /// containers.
     pub catalog: Option<String>,
     /// `heartbeat.action.query`.
     pub action_query: Option<String>,
@@ -63,7 +65,8 @@ pub struct DebeziumSettings {
 }
 
 impl DebeziumSettings {
-    /// Returns true if a column that a row lacks may be read as NULL by a consumer.
+    /// Returns true if records may be read under a schema, where a column that is missing from a
+    /// row appears as NULL.
     pub(super) fn has_schemas(&self) -> bool {
         self.modes.is_some() || self.options.path != RecordPath::Direct
     }
@@ -92,13 +95,13 @@ pub struct Output {
     pub on_decode_error: OnDecodeError,
     /// The limits above which a transaction is split.
     pub split: SplitLimits,
-    /// The settings that Debezium's keys select.
+    /// Record settings read from the Debezium-compatible configuration keys.
     pub debezium: DebeziumSettings,
 }
 
 impl Output {
-    /// Returns the names by which Debezium's keys and signals know a table: with its database or PDB,
-    /// and without.
+    /// Returns the two names of a table in Debezium's settings and signals: with its database or
+    /// PDB, and without.
     pub(crate) fn debezium_names(&self, table: &TableName) -> [String; 2] {
         let short = table.without_pdb();
         let catalog =
@@ -150,8 +153,8 @@ impl Delivery {
         &self.output.server
     }
 
-    /// Returns the shape of a table version. If its description is not yet stored, appends it to
-    /// `out` with `position`.
+    /// Returns the decoding information (`Shape`) of a table version. If the version's description
+    /// is not yet stored, appends it to `out` with `position`.
     ///
     /// # Errors
     /// Fails if the version is unknown, or the table has no valid topic or key.

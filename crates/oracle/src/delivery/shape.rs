@@ -21,7 +21,7 @@ pub(crate) struct Shape {
     pub(crate) table: Arc<TableName>,
     /// The table in the change model's terms.
     pub(crate) schema: TableSchema,
-    /// The form of each column's literals.
+    /// The kind of each column's values, which determines how its literals are decoded.
     pub(crate) forms: Vec<Form>,
     /// The rewrite of each column's text. Empty without value modes.
     pub(crate) rewrites: Vec<Option<Rewrite>>,

@@ -14,17 +14,17 @@ use crate::{OracleError, TableName};
 /// Cache key: a table and the layout version under which its rows were buffered.
 type Known = (Arc<TableName>, u32);
 
-/// Cache of the shapes compiled so far.
+/// Cache of the decoding information (`Shape`) of each table version used so far.
 #[derive(Debug)]
 pub(crate) struct Shapes {
     known: HashMap<Known, Arc<Shape>>,
-    /// The most recently used shape. Consecutive rows usually share it.
+    /// The most recently used entry. Consecutive rows usually have the same table version.
     last: Option<(Known, Arc<Shape>)>,
     /// Versions whose descriptions are stored (rule R4).
     described: HashSet<TableKey>,
 }
 
-/// The inputs for compiling a shape.
+/// The inputs for preparing a table version for decoding.
 pub(crate) struct ShapeContext<'a> {
     pub(crate) layouts: &'a Layouts,
     pub(crate) topics: &'a mut TopicNames,
@@ -43,7 +43,8 @@ impl Shapes {
         Self { known: HashMap::new(), last: None, described }
     }
 
-    /// Returns the shape of a table version, with its description if that must be stored first.
+    /// Returns the decoding information of a table version, and the version's description if that
+    /// must be stored first.
     ///
     /// # Errors
     /// Fails if the version is unknown, or the table has no valid topic or key.

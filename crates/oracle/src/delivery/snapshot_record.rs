@@ -79,8 +79,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Appends the begin or end marker of a table's snapshot to `out`. Only a trail receives
-    /// markers.
+    /// Appends the begin or end marker of a table's snapshot to `out`. Only a trail (the single
+    /// topic for all tables) receives markers.
     ///
     /// # Errors
     /// Fails if the table version is unknown.
@@ -106,7 +106,8 @@ impl Delivery {
         self.records.records(&change, |_| Arc::clone(position), out)
     }
 
-    /// Adds a gap record to `out` if the table goes to a trail. Like a snapshot row, it belongs to no lane.
+    /// Appends a record that reports skipped changes of a table to `out`, unless each table has its
+    /// own topic. Like a snapshot row, the record is not ordered within a redo thread.
     pub(crate) fn gap(
         &mut self,
         (table, what): (&SnapshotTable<'_>, &str),

@@ -13,7 +13,7 @@ use crate::{Code, OracleError, TableName};
 /// The routing of table records to topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TableTopics {
-    /// All tables go to this trail (rule R2).
+    /// All tables go to this one topic, called the trail (rule R2).
     Trail(Arc<str>),
     /// Each table goes to its own topic, named by this template.
     PerTable(Template),

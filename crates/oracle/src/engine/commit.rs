@@ -103,7 +103,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Adds the reports that waited for a transaction, and makes sure that a record ends it.
+    /// Finishes delivering a transaction: emits the reports that were deferred meanwhile, and adds
+    /// a heartbeat if the last record is not a transaction boundary.
     fn end_delivery(&mut self) {
         for record in self.deferred.take().unwrap_or_default() {
             let position = self.safe();

@@ -27,8 +27,9 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Reads a table's layout and describes it immediately. If its first row and a DDL both occur
-    /// while no task runs, the dictionary no longer has that layout.
+    /// Reads a table's layout from the dictionary and emits its description immediately. Waiting is
+    /// unsafe: if the table's first row and a DDL both occur while no task runs, the dictionary no
+    /// longer has that layout.
     pub(super) fn meet(
         &mut self,
         table: &TableName,
@@ -67,8 +68,9 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Switches to a table's pending layout, if it has one. `LAST_DDL_TIME` maps to an SCN only within some
-    /// seconds, so a DDL that seemed to be ahead may precede a position that was moved forward.
+    /// Switches a table to the dictionary layout that was waiting for its DDL to be mined, if there
+    /// is one. `LAST_DDL_TIME` maps to an SCN only within some seconds, so a DDL that seemed to be
+    /// ahead may precede a position that was moved forward.
     pub(super) fn adopt_layout(&mut self, table: &TableName) -> Result<(), Stopped> {
         let Some((layout, _)) = self.pending_layouts.remove(table) else { return Ok(()) };
         let resume = Cursor { scn: self.miner.cursor().scn, marks: Marks::None };
@@ -76,7 +78,8 @@ impl<O: RecordOutput> Engine<O> {
         self.begin_layout(layout, LastDdl::LongAgo, &resume, &position)
     }
 
-    /// Adopts the pending layouts whose DDL was due before the cursor.
+    /// Switches tables to their dictionary layouts if the cursor has reached the SCN by which their
+    /// DDL was expected.
     pub(super) fn adopt_overdue_layouts(&mut self) -> Result<(), Stopped> {
         let overdue =
             self.pending_layouts.iter().filter(|(_, (_, due))| *due <= self.miner.cursor().scn);

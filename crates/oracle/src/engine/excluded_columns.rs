@@ -17,7 +17,8 @@ use crate::{Change, Image, LobColumn, LobValue, OracleError, TableName};
 /// transaction commits.
 const WITHHELD: &str = "(withheld)";
 
-/// The columns whose values are kept, each with its hash if only that may be kept.
+/// The captured columns by name. A column has a hash function if only the hash of its values may be
+/// kept.
 type Captured = HashMap<String, Option<Hash>>;
 
 /// Removes or hashes the values of excluded and masked columns in redo SQL.

@@ -25,8 +25,8 @@ impl<O: RecordOutput> Engine<O> {
         due.into_iter().try_for_each(|key| self.write_to_journal(key, now))
     }
 
-    /// Writes a transaction's new chunks. They all carry the position from before the transaction
-    /// counts as journaled.
+    /// Writes a transaction's new chunks to the journal topic. They all carry the position taken
+    /// before this call, which does not yet rely on them.
     fn write_to_journal(&mut self, key: TransactionKey, now: Instant) -> Result<(), Stopped> {
         let has_room = self.journal.contains(key) || self.journal.len() < MOST_JOURNALED;
         if !has_room || self.missing(key).is_some() {

@@ -19,7 +19,8 @@ use crate::transaction::lob::row_id::is_placeholder;
 use crate::{Change, ColumnLayout, Image, TableName, TransactionKey, Verb};
 
 impl<O: RecordOutput> Engine<O> {
-    /// Returns true if a change may be one of several rows of its statement.
+    /// Returns true if a change may be one of several redo rows of a statement that writes large
+    /// objects.
     pub(super) fn has_large_objects(&self, key: TransactionKey, change: &Change) -> bool {
         change.verb != Verb::Delete
             && (is_placeholder(&change.row_id) || self.lobs.is_open(key))
@@ -168,7 +169,8 @@ fn read_piece(
     })
 }
 
-/// Returns the UPDATE of the row that a locator block selects. The change's large objects have the values.
+/// Converts a PL/SQL block that selects a large object's locator into an UPDATE of the same row.
+/// The new values are in the change's large objects, not in this SQL.
 fn as_update(block: &str) -> Option<String> {
     let block = read_lob(block).ok()?;
     let WrittenRow { owner, table, before, row_id } = block.row?;

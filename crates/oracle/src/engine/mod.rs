@@ -140,7 +140,8 @@ pub struct Engine<O> {
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshot_reader::Snapshots,
-    /// The dictionary shows a DDL on this table that the redo must contain before this SCN.
+    /// A table whose DDL the dictionary already shows, and the SCN before which the redo must
+    /// contain that DDL.
     awaited_ddl: Option<(Arc<TableName>, Scn)>,
     /// Dictionary layouts that differ from the current version, each with the SCN by which its DDL is due.
     pending_layouts: BTreeMap<TableName, (crate::TableLayout, Scn)>,
@@ -149,9 +150,10 @@ pub struct Engine<O> {
     stored: Position,
     delivery: Delivery,
     outlet: O,
-    /// Records that have not yet been passed to the outlet.
+    /// Records that have not yet been passed to the `RecordOutput`.
     records: Vec<SourceRecord>,
-    /// Set while a transaction is delivered: the reports that wait for its end.
+    /// Reports deferred until the current transaction has been delivered. `None` between
+    /// transactions.
     deferred: Option<Vec<SourceRecord>>,
     /// The rows that the running snapshot has delivered since the start, by table.
     scanned: BTreeMap<String, usize>,
@@ -167,7 +169,7 @@ pub struct Engine<O> {
     lagging: BTreeSet<TableName>,
 }
 
-/// Approximate number of records passed to the outlet in one batch.
+/// Approximate number of records passed to the `RecordOutput` in one batch.
 pub(crate) const BATCH: usize = 256;
 
 /// Value size in bytes above which a record ends its batch, so that batches are also bounded in
@@ -177,8 +179,8 @@ const LARGE: usize = 8 << 10;
 /// A type-erased source position, as carried by records.
 type RecordPosition = Arc<dyn highwater_connector::Position>;
 
-/// Position of the last record passed to the outlet, and whether a Kafka transaction may end after
-/// it.
+/// Position of the last record passed to the `RecordOutput`, and whether a Kafka transaction may
+/// end after it.
 type LastPut = Option<(RecordPosition, bool)>;
 
 impl<O: RecordOutput> Engine<O> {
@@ -307,7 +309,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Returns the redo points at or before all open work, which the position must not pass.
+    /// Returns, per thread, the earliest redo that unfinished transactions still need. The position
+    /// must not pass it.
     fn open_work(&self) -> OpenBounds {
         let large =
             self.lobs.open().map(|(_, at)| at).take(rule!("resume.lob_held", usize::MAX => 0));
@@ -333,7 +336,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-/// Passes all records to the outlet, and remembers the last one's position and boundary.
+/// Passes all records to the `RecordOutput`, and remembers the last one's position and transaction
+/// boundary.
 fn put<O: RecordOutput>(
     outlet: &mut O,
     records: &mut Vec<SourceRecord>,

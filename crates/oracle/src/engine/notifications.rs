@@ -71,7 +71,8 @@ impl<O: RecordOutput> Engine<O> {
         self.notify_progress("TABLE_SCAN_COMPLETED", data);
     }
 
-    /// Lists captured tables by Debezium's names. `is_wanted` receives their own names.
+    /// Returns the comma-separated Debezium names of the captured tables that `is_wanted` accepts.
+    /// `is_wanted` receives Highwater's name for each table, not Debezium's.
     pub(super) fn collections(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let tables = self.captured().map(|it| &it.table).filter(|it| is_wanted(&it.to_string()));
         let names = tables.map(|table| self.settings.output.debezium_names(table));

@@ -22,8 +22,8 @@ impl<O: RecordOutput> Engine<O> {
         self.report(self.delivery.ops(event, resume, position, now_ms()));
     }
 
-    /// Adds a record whose position covers every commit so far. It must therefore follow the
-    /// transaction that is being delivered.
+    /// Emits a record whose position covers every commit so far. If a transaction is being
+    /// delivered, the record is therefore deferred until its end.
     pub(super) fn report(&mut self, record: SourceRecord) {
         self.deferred.as_mut().unwrap_or(&mut self.records).push(record);
     }

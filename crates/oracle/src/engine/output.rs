@@ -29,10 +29,10 @@ pub trait RecordOutput {
     /// Returns the latest stored offset, or `None` if none was stored since the previous call.
     fn stored(&mut self) -> Option<SourceOffset>;
 
-    /// Sleeps for `time`, or until the outlet is closed.
+    /// Sleeps for `time`, or until this output is closed.
     ///
     /// # Errors
-    /// Returns [`Closed`] if the outlet was closed.
+    /// Returns [`Closed`] if the output was closed.
     fn wait(&mut self, time: Duration) -> Result<(), Closed>;
 }
 

@@ -153,7 +153,8 @@ impl<O: RecordOutput> Engine<O> {
         })
     }
 
-    /// Returns true if a DDL on its table follows a row. That includes rows of objects that no longer exist.
+    /// Returns true if a row was written before a later DDL on its table. That includes rows of
+    /// objects that no longer exist.
     fn is_lagging(&self, row: &RedoRow, table: &TableName) -> bool {
         self.lagging.contains(table) || !self.miner.objects().holds(row.object)
     }

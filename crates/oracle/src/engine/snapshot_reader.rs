@@ -158,7 +158,8 @@ impl<O: RecordOutput> Engine<O> {
             || self.with_override(table, None).is_some()
     }
 
-    /// Adds the condition that Debezium's keys put on a table's first snapshot.
+    /// Adds the row filter that Debezium's settings define for a table's first snapshot to the
+    /// condition `own`.
     fn with_override(&self, table: &TableName, own: Option<String>) -> Option<String> {
         let output = &self.settings.output;
         let [long, short] = output.debezium_names(table);
@@ -276,8 +277,9 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-/// Returns the columns that order a table's chunks; none for ROWID order. A configured record key
-/// need not be unique, so using it could skip rows that share the frontier's key.
+/// Returns the columns that order a table's snapshot chunks; empty for ROWID order. The configured
+/// record key is not used: it need not be unique, so rows with the same key as the last row of a
+/// chunk could be skipped.
 fn order_of(layout: &TableLayout) -> Vec<ColumnLayout> {
     let unique = layout.unique_indexes.iter().map(|index| &index.columns);
     let column = |name: &String| {

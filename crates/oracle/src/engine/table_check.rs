@@ -58,7 +58,8 @@ impl<O: RecordOutput> Engine<O> {
         self.warnings.insert(warning.clone(), warning);
     }
 
-    /// Describes the snapshot conditions that name no captured table (rule U5).
+    /// Returns a warning for each `cdc.snapshot.select.override.*` key that names no captured table
+    /// (rule U5).
     fn unmatched_conditions(&self) -> Vec<String> {
         let is_captured = |name: &str| {
             self.captured().any(|version| name.eq_ignore_ascii_case(&version.table.to_string()))
@@ -84,7 +85,8 @@ impl<O: RecordOutput> Engine<O> {
         self.warnings.insert(table.to_string(), warning);
     }
 
-    /// Describes Debezium's settings that name no captured table or column (rule U5).
+    /// Returns a warning for each Debezium setting that names no captured table or column (rule
+    /// U5).
     fn unmatched_settings(&self) -> Vec<String> {
         let (output, mut tables, mut columns) = (&self.settings.output, Vec::new(), Vec::new());
         let options = &output.debezium.options;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use crate::session::{RedoLog, RowMark};
 use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 
-/// The marks that point at a row that has not been applied yet.
+/// The threads whose mark (the redo address reached) points at a row that has not been applied yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Unread {
-    /// The single mark that has no thread.
+    /// Any thread, for a position whose single address names no thread.
     Any,
-    /// The marks of these threads.
+    /// Each of these redo threads has a mark whose row has not been applied yet.
     Threads(BTreeSet<RedoThread>),
 }
 
@@ -41,7 +41,7 @@ impl Advance {
         &self.cursor
     }
 
-    /// Returns the marks that the next query uses as lower bounds.
+    /// Returns the redo addresses that the next query uses as lower bounds, per thread.
     pub fn row_marks(&self) -> Vec<RowMark> {
         match &self.cursor.marks {
             Marks::None => Vec::new(),
@@ -88,8 +88,9 @@ impl Advance {
         }
     }
 
-    /// Raises the thread's mark for an applied row. The mark is the greatest address, not the last
-    /// one, because LogMiner may return the pieces of a row after other rows.
+    /// Raises the thread's mark (the redo address reached) for an applied row. The mark is the
+    /// greatest address, not the last one, because LogMiner may return the pieces of a row after
+    /// other rows.
     pub fn apply(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         if let Unread::Threads(unread) = &mut self.unread {
@@ -100,8 +101,8 @@ impl Advance {
         self.raise(at.thread, address);
     }
 
-    /// Skips a row that precedes the start of reading. The mark moves just past the row, because a
-    /// restart reads the row at a mark.
+    /// Skips a row that precedes the start of reading. The thread's mark (the redo address reached)
+    /// moves just past the row, because a restart reads the row at a mark.
     pub fn pass(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         self.raise(at.thread, RedoAddress { ssn: address.ssn.saturating_add(1), ..address });
@@ -120,7 +121,7 @@ impl Advance {
     }
 
     /// Completes a step that was read up to `end`. Logs that end at or below `end` are finished, so
-    /// each thread's mark is raised to the start of its next log.
+    /// each thread's mark (the redo address reached) is raised to the start of its next log.
     ///
     /// Idle threads get a mark too. Without one, their rows would be selected by SCN, and a late
     /// row would be lost.
@@ -138,8 +139,8 @@ impl Advance {
         }
     }
 
-    /// Raises a thread's mark to the start of a log, where it points at no row. An inclusive mark
-    /// beyond that point stays inclusive.
+    /// Raises a thread's mark (the redo address reached) to the start of a log, where it points at
+    /// no row. An inclusive mark beyond that point stays inclusive.
     fn mark_log(&mut self, thread: RedoThread, sequence: u64) {
         let start = RedoAddress::start_of_log(sequence);
         let is_unread = self.unread == Unread::Any;

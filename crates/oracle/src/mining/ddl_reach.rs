@@ -5,11 +5,11 @@ use crate::schema::{DdlClass, classify, refreshes_objects};
 /// The scope of the changes that a DDL statement may make.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DdlReach {
-    /// Neither the set of objects nor any table's columns.
+    /// The statement changes neither the set of objects nor any table's columns.
     Nothing,
-    /// The columns or keys of the table it names.
+    /// The statement may change the columns or keys of the table it names.
     Layout,
-    /// The mapping of objects to tables.
+    /// The statement may change the mapping of objects to tables.
     Objects,
 }
 

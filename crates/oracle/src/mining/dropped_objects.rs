@@ -26,9 +26,11 @@ pub(super) struct DroppedObjects {
     last_captured: BTreeMap<u32, Scn>,
     /// The objects that statements name, and whether any of those statements concerns a captured table.
     named: BTreeMap<ObjectId, bool>,
-    /// Containers in which a captured object had the name of an uncaptured table.
+    /// Containers in which an object that is now captured was created under the name of an
+    /// uncaptured table.
     swapped: BTreeSet<u32>,
-    /// Captured tables that the dictionary shows as altered in this range, and that no scanned statement names.
+    /// Captured tables that the dictionary shows as altered but that no scanned statement names,
+    /// each with the SCN range of the alteration.
     pub(super) unexplained: BTreeMap<TableName, RangeInclusive<Scn>>,
 }
 

@@ -336,7 +336,8 @@ impl Miner {
         }
     }
 
-    /// Returns the step's logs of the permitted threads. Other threads get no mark.
+    /// Returns the step's logs, without those of threads that are not mined. The cursor thus
+    /// records no address for such threads.
     fn own_logs(&self, plan: &Plan) -> Vec<RedoLog> {
         let only = self.only_thread();
         let is_own = |log: &&RedoLog| only.is_none_or(|only| only == log.thread);

@@ -153,7 +153,8 @@ impl CapturedObjects {
         self.tables.values().cloned().collect()
     }
 
-    /// Returns the names of the work tables that the patterns match, and that are not captured.
+    /// Returns the names of the work tables of online rebuilds that match the patterns but are not
+    /// captured.
     pub(crate) const fn work_tables(&self) -> &BTreeSet<String> {
         &self.work_tables
     }

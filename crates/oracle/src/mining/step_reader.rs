@@ -44,7 +44,7 @@ pub(super) struct StepReader<'a> {
     dictionary: Dictionary,
     before: &'a Advance,
     after: Advance,
-    /// Threads without a mark that have reached the cursor's SCN.
+    /// Threads that started without a redo address and have now reached the cursor's SCN.
     begun: BTreeSet<RedoThread>,
     join: StatementJoin,
     /// Memory limit in bytes for rows that wait for the end of a statement.
@@ -192,12 +192,12 @@ impl<'a> StepReader<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Returns true unless the floor of a first start filters the row out.
+    /// Returns false if a row is filtered out because it precedes the start SCN of a first start.
     fn keeps(&self, row: &RedoRow) -> bool {
         self.floor.is_none_or(|floor| floor.keeps(row))
     }
 
-    /// Advances the mark past a row, and stages the row if it is wanted.
+    /// Advances the thread's redo address past a row, and stages the row if it is wanted.
     pub(super) fn put(&mut self, row: RedoRow) -> Result<(), OracleError> {
         self.after.apply(&row.at);
         let Some(staged) = self.slots.resolve(row) else { return Ok(()) };

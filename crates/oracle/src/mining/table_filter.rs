@@ -49,8 +49,8 @@ impl TableFilter {
         self.is_work_table(table) && self.selects(table)
     }
 
-    /// Returns true for a work table that was not requested explicitly. Such a table holds copies
-    /// of values that column rules hide in the original (rule R10).
+    /// Returns true for the work table of an online rebuild, unless it was requested explicitly.
+    /// Such a table holds copies of values that column rules hide in the original (rule R10).
     fn is_work_table(&self, table: &TableName) -> bool {
         let is_requested_log = self.includes_view_logs && table.table.starts_with("MLOG$_");
         WorkTable::recognize(Engine::Oracle, &table.owner, &table.table).is_some()

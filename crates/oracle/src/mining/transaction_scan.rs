@@ -11,7 +11,7 @@ use super::step_reader;
 use crate::session::{RowQuery, Session};
 use crate::{Cursor, Marks, Operation, OracleError, RedoRow, Scn};
 
-/// A scan that leaves the miner's cursor alone.
+/// Reads the starts and ends of transactions from the redo, without moving the miner's cursor.
 pub(crate) struct TransactionScan<'a> {
     pub(crate) session: &'a mut dyn Session,
     pub(crate) settings: &'a MiningSettings,

@@ -7,12 +7,12 @@ use crate::{RedoAddress, RedoThread, Scn};
 /// The greatest applied redo address (the mark) of each thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Marks {
-    /// No marks: reading starts from an SCN.
+    /// No address is known: reading starts from an SCN.
     None,
-    /// The mark of a position that names no thread. It is valid only while a single thread is
-    /// mined.
+    /// The greatest applied address, in a position that names no thread. It is valid only while a
+    /// single thread is mined.
     AnyThread(RedoAddress),
-    /// One mark per thread.
+    /// The greatest applied address of each thread.
     Threads(BTreeMap<RedoThread, RedoAddress>),
 }
 

@@ -37,8 +37,8 @@ pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.base.identity == right.base.identity).then_some(order)
 }
 
-/// Returns a thread's lane. A position with a single lane may not name its thread, so that lane
-/// matches any thread.
+/// Returns a redo thread's progress in a position. A single-thread position may not name its
+/// thread, so its progress matches any thread.
 fn lane_of(position: &Position, thread: u32) -> Option<&Lane> {
     position.lanes.iter().find(|it| it.thread.0 == thread || !position.lanes.are_several())
 }
@@ -145,8 +145,9 @@ fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, Connector
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
-/// Returns an earlier position combined with the current state, and the edit that it needs. The
-/// journal has changed since then, so the transactions that it held are read from the redo.
+/// Returns an offset that combines an earlier position's progress with the current state, and the
+/// offset to store for it. The journal has changed since then, so the transactions that it held are
+/// read from the redo.
 fn restored(
     stored: &Position,
     earlier: Position,

@@ -175,8 +175,9 @@ impl Resnapshot {
         Signal { kind: SNAPSHOT.to_owned(), tables, predicate: None, reason }
     }
 
-    /// Rejects the skip, unless allowed, if the snapshot cannot recover the whole gap. A snapshot
-    /// omits unlisted tables and the changes of transactions that are still open.
+    /// Rejects skipping a gap in the redo if the snapshot cannot recover all of it, unless
+    /// `allow_skip` is set. A snapshot omits unlisted tables and the changes of transactions that
+    /// are still open.
     fn is_made_up_for(
         &self,
         end: Scn,

@@ -65,8 +65,8 @@ impl Acknowledged {
 pub struct CommitMark {
     /// The commit. If its row had no address, this holds the address of the preceding row.
     pub commit: CommitPoint,
-    /// The acknowledged part of the commit. It can be partial in a lane other than the last one, if
-    /// another thread's commits came first after a restart.
+    /// The acknowledged part of the commit. It can be partial even if this is not the last commit
+    /// overall, if another thread's commits came first after a restart.
     pub acknowledged: Acknowledged,
 }
 
@@ -92,12 +92,12 @@ impl Lanes {
     /// Placeholder for a thread that the offset does not name. Oracle numbers threads from 1.
     pub const UNNAMED: RedoThread = RedoThread(0);
 
-    /// Creates the lanes of a single thread.
+    /// Creates the progress of a position with a single thread.
     pub fn one(lane: Lane) -> Self {
         Self { lanes: vec![lane], last: lane.mark.map(|_| lane.thread) }
     }
 
-    /// Creates a lane at `resume` for each thread, without a commit.
+    /// Creates progress in which every thread starts at `resume` and has no acknowledged commit.
     pub fn starting(resume: ResumePoint, threads: &BTreeSet<RedoThread>) -> Self {
         let lane = |thread| Lane { thread, resume, mark: None };
         let mut lanes: Vec<Lane> = threads.iter().copied().map(lane).collect();
@@ -154,7 +154,7 @@ impl Lanes {
         self.lanes.len() > 1
     }
 
-    /// Returns all lanes, ordered by thread.
+    /// Returns the progress of each redo thread, ordered by thread.
     pub fn iter(&self) -> std::slice::Iter<'_, Lane> {
         self.lanes.iter()
     }
@@ -163,7 +163,7 @@ impl Lanes {
         self.lanes.iter_mut()
     }
 
-    /// Returns the lane of a thread.
+    /// Returns the progress of one redo thread.
     pub fn get(&self, thread: RedoThread) -> Option<&Lane> {
         self.lanes.iter().find(|lane| lane.thread == thread)
     }
@@ -192,7 +192,7 @@ impl Lanes {
         ResumePoint { address, ..lowest_of(self.lanes.iter()).unwrap_or_default() }
     }
 
-    /// Returns the resume point for a thread that has no lane.
+    /// Returns the resume point for a thread that the position does not list.
     pub(super) fn unlisted(&self) -> ResumePoint {
         match &self.lanes[..] {
             [lane] => lane.resume,

@@ -70,15 +70,15 @@ impl Position {
         Self { base: Arc::new(base), lanes: Lanes::starting(resume, threads) }
     }
 
-    /// Returns the floor of a first start while it still applies, which is until every thread has
-    /// an acknowledged commit.
+    /// Returns the start SCN and open transactions of a first start while they still apply, which
+    /// is until every thread has an acknowledged commit.
     pub fn floor(&self) -> Option<&StartFloor> {
         let is_needed = rule!("start.each_thread", self.lanes.iter().any(|lane| lane.mark.is_none()) => self.lanes.last().is_none());
         self.base.floor.as_ref().filter(|_| is_needed)
     }
 
-    /// Returns the cursor at which mining starts. Its marks are inclusive, so the row at each is
-    /// read again.
+    /// Returns the cursor at which mining starts. Its redo addresses are inclusive, so the row at
+    /// each is read again.
     pub fn cursor(&self) -> Cursor {
         let marks = match &self.lanes {
             lanes if rule!("threads.cursor", lanes.are_several() => false) => {

@@ -75,7 +75,8 @@ fn checked(
     Ok(Some(wanted))
 }
 
-/// Keeps the start of skipped redo in the offset, unless the move returns to it.
+/// Records in `wanted` the SCN at which skipped redo begins. An earlier gap that is not yet
+/// reported is kept, unless the move goes back to its start.
 fn note_gap(wanted: &mut Position, current: &Position, is_forward: bool) {
     let (from, to) = (current.lanes.lowest().scn, wanted.lanes.lowest().scn);
     let unreported = current.base.skipped_from.filter(|start| *start < to);
@@ -267,7 +268,7 @@ fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &A
     }
 }
 
-/// Returns a thread's resume point, or the lowest one if the thread has no lane.
+/// Returns a thread's resume point, or the lowest one if the position does not list the thread.
 fn resume_of(position: &Position, thread: RedoThread) -> ResumePoint {
     position.lanes.get(thread).map_or_else(|| position.lanes.unlisted(), |lane| lane.resume)
 }

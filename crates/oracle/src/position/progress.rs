@@ -17,10 +17,10 @@ use crate::{Code, Cursor, OracleError, RedoAddress, RedoPoint, RedoThread, Scn, 
 /// earlier records are acknowledged, so records must be acknowledged in order.
 #[derive(Debug)]
 pub struct Progress {
-    /// The current position. Its marks cover all emitted commits, starting from the acknowledged
-    /// ones.
+    /// The current position. It covers the commits acknowledged before startup and all commits
+    /// emitted since.
     position: Position,
-    /// The lanes as loaded at startup.
+    /// The progress of each redo thread as loaded at startup.
     acknowledged: Lanes,
     /// The greatest address of each thread that was applied since the start.
     applied: BTreeMap<RedoThread, RedoAddress>,
@@ -151,8 +151,8 @@ impl Progress {
         Arc::new(self.position.clone())
     }
 
-    /// Records that a row of the current step was applied. A following commit without an address
-    /// takes this row's address for its mark.
+    /// Records that a row of the current step was applied. A following commit without an address is
+    /// recorded under this row's address.
     pub fn applied(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         let applied = self.applied.entry(at.thread).or_insert(address);

@@ -64,7 +64,8 @@ pub(super) fn rule(
     Ok(Skip::Nothing)
 }
 
-/// Compares a commit with its thread's mark, by address if both have one and otherwise by SCN.
+/// Compares a commit with its thread's last acknowledged commit (`mark`), by address if both have
+/// one and otherwise by SCN.
 ///
 /// A different commit at the mark's address is the preceding row, whose address the mark borrowed.
 /// A different commit with the mark's SCN could be on either side. It counts as later, because a

@@ -17,21 +17,25 @@ use crate::mining::transaction_scan::TransactionScan;
 use crate::mining::{CaptureMode, MiningError, MiningSettings, StartFloor};
 use crate::{Code, Operation, OracleError, RedoPoint, RedoRow, Scn, Session, TransactionKey};
 
-/// The key that turns the check off.
+/// Configuration key that turns off the check for transactions that were open when Highwater took
+/// over another connector's offset.
 pub(crate) const CHECK_KEY: &str = "cdc.takeover.check.transactions";
 
-/// The offset field that requests the check at the next start, even if the connector has run before.
+/// Offset field that requests the takeover check for open transactions at the next start, even if
+/// the connector has run before.
 const PENDING_FIELD: &str = "takeover_pending";
 
 impl Position {
-    /// Returns true if the position may rely on a journal without listing its transactions.
+    /// Returns true if the position may depend on another connector's journal, whose transactions
+    /// the offset does not list.
     pub(crate) fn may_rely_on_foreign_journal(&self) -> bool {
         let is_unmoved = |lane: &Lane| lane.mark.is_none() && lane.resume.address.is_none();
         let is_first = self.base.journal_generation == 1 && self.lanes.iter().all(is_unmoved);
         self.base.journal_generation > 0 && self.base.journaled.is_empty() && !is_first
     }
 
-    /// Requests the check for an offset that is stored where none was, unless Highwater wrote its last commit.
+    /// Requests the takeover check for open transactions on an imported offset, unless Highwater
+    /// wrote the offset's last commit.
     pub(super) fn mark_as_imported(&mut self) {
         // Only Highwater stores the size of a commit, or a count that stands for all its changes.
         let is_own = self.lanes.last().is_some_and(|mark| match mark.acknowledged {
@@ -43,7 +47,8 @@ impl Position {
         }
     }
 
-    /// Removes the request for the check. Returns true if there was one.
+    /// Removes the request for the takeover check of open transactions. Returns true if there was
+    /// one.
     pub(crate) fn take_pending_check(&mut self) -> bool {
         Arc::make_mut(&mut self.base).extras.shift_remove(PENDING_FIELD).is_some()
     }
@@ -111,8 +116,9 @@ impl OpenAtPosition<'_> {
         }
     }
 
-    /// Returns the transactions with the SCN of their start, where it is known. Redo is not in SCN order, so a start
-    /// can precede the position's address although its SCN is higher.
+    /// Returns the transactions that are open at the position, each with its start SCN if known.
+    /// Redo is not in SCN order, so a start can precede the position's address although its SCN is
+    /// higher.
     fn finish(mut self) -> BTreeMap<TransactionKey, Option<Scn>> {
         self.started.retain(|_, start| !self.position.reads_again(start));
         self.committed.extend(self.started.into_iter().map(|(key, start)| (key, Some(start.scn))));

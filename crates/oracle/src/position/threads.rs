@@ -27,7 +27,7 @@ pub(super) const BLOCK: &str = "threads";
 /// Name of the offset field with the journal generation in which `threads` was written.
 pub(super) const GENERATION: &str = "threads_generation";
 
-/// Serializes the lanes as the JSON text of the `threads` field.
+/// Serializes the progress of each redo thread as the JSON text of the `threads` field.
 pub(super) fn write(lanes: &Lanes) -> String {
     let entry = |lane: &Lane| (lane.thread.to_string(), Value::Object(write_lane(lane)));
     Value::Object(lanes.iter().map(entry).collect()).to_string()
@@ -55,7 +55,8 @@ fn write_lane(lane: &Lane) -> Map<String, Value> {
     fields
 }
 
-/// Reads the lanes of an offset. `flat` is the lane given by its top-level fields.
+/// Reads the progress of each redo thread from an offset. `flat` is the progress given by the
+/// offset's top-level fields.
 pub(super) fn lanes(fields: Fields<'_>, flat: Lane, generation: u64) -> Result<Lanes, OracleError> {
     // A `threads` field with one thread adds nothing to the top-level fields.
     let Some(stored) = read(fields)?.filter(Lanes::are_several) else {

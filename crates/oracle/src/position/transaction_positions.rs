@@ -14,7 +14,7 @@ pub struct TransactionPositions(Arc<Emitted>);
 #[derive(Clone, Debug)]
 pub(super) struct Emitted {
     pub(super) base: Arc<Base>,
-    /// The lanes after the whole transaction.
+    /// The progress of each redo thread after the whole transaction.
     pub(super) lanes: Lanes,
     pub(super) commit: CommitPoint,
     /// The thread's resume point while the transaction is partly acknowledged. A restart then needs
@@ -35,7 +35,8 @@ impl TransactionPositions {
         Arc::new(RecordPosition { emitted: Arc::clone(&self.0), changes })
     }
 
-    /// Returns the same positions with a newer base.
+    /// Returns the same positions with `base` as their shared fields (everything except the
+    /// progress of each thread).
     pub(crate) fn rebased(&self, base: &Arc<Base>) -> Self {
         Self::new(Emitted { base: Arc::clone(base), ..Emitted::clone(&self.0) })
     }

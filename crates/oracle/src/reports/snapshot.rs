@@ -68,7 +68,7 @@ struct Entry {
     rows: Option<u64>,
     reason: Option<String>,
     request: Option<String>,
-    /// Whether it waits for the end of another snapshot, which may read the same table.
+    /// Whether this snapshot waits for the end of another one, which may read the same table.
     is_queued: bool,
 }
 
@@ -102,7 +102,8 @@ struct History {
     /// The tables of each snapshot signal, by its ID.
     requests: HashMap<String, Vec<String>>,
     tables: BTreeMap<String, Entry>,
-    /// Rejected requests are kept apart, because another snapshot may be reading the table.
+    /// Rejected requests, by table. They are kept separately, because another snapshot may be
+    /// reading the table.
     rejected: BTreeMap<String, Entry>,
     is_running: bool,
 }
@@ -170,7 +171,8 @@ impl History {
         Some(entry)
     }
 
-    /// Lists the tables. None counts as finished before the stored offset covers its rows.
+    /// Lists the tables with their snapshot states. A table counts as finished only once the stored
+    /// offset covers its rows.
     fn finish(mut self, progress: &Progress, Pending(pending): &Pending) -> Vec<Value> {
         let named = progress.named_tables();
         for table in named.keys().copied().chain(pending.iter().map(String::as_str)) {

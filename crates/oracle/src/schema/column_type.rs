@@ -108,7 +108,7 @@ impl ColumnType {
         matches!(self, Self::Clob | Self::Nclob | Self::Blob | Self::XmlType)
     }
 
-    /// Returns true if its text is in the national character set.
+    /// Returns true if the type's text is in the national character set.
     pub const fn is_national(&self) -> bool {
         matches!(self, Self::Nchar | Self::Nvarchar2 | Self::Nclob)
     }

@@ -212,7 +212,7 @@ pub struct RowMark {
     pub is_inclusive: bool,
 }
 
-/// The filter for the rows of the started range.
+/// A filter for LogMiner rows within the range that was passed to `start_mining`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowQuery {
     /// One mark per thread. Rows of a thread without a mark, and rows with an all-zero address, are

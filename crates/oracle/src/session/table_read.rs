@@ -21,7 +21,7 @@ pub struct TableRead<'a> {
 /// The selection of rows in a table read.
 #[derive(Clone, Copy, Debug)]
 pub enum TableRows<'a> {
-    /// All rows after a frontier, in order.
+    /// All rows after the last row already read, in order.
     Behind {
         /// The unique key columns that define the order. Empty for ROWID order.
         order: &'a [ColumnLayout],

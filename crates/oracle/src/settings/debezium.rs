@@ -24,7 +24,8 @@ pub(crate) const DEFAULTS: &[(&str, &str)] = &[
 const SKIPPED: &str = "skipped.operations";
 const SIGNAL_TABLE: &str = "signal.data.collection";
 
-/// OSO's keys that promise Highwater's own format.
+/// Keys of OSO's connector that select Highwater's own format. They cannot be combined with
+/// Debezium's value formats.
 const OWN_FORMAT: [&str; 3] =
     ["cdc.decimal.mode", "cdc.temporal.mode", "cdc.field.name.adjustment.mode"];
 
@@ -127,7 +128,7 @@ fn signal_table_problem(config: &Config, name: &str) -> Option<Problem> {
     (!is_captured).then(|| Problem::new(SIGNAL_TABLE, what))
 }
 
-/// Finds Debezium's topics that are also among the connector's own.
+/// Returns a problem for each Debezium topic setting that names one of the connector's own topics.
 fn topic_problems(config: &Config, options: &Options) -> Vec<Problem> {
     let (own, prefix) = (own_topics(config), config.text("cdc.topic.prefix"));
     let is_own = |topic: &str| {

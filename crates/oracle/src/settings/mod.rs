@@ -71,7 +71,7 @@ pub struct Settings {
     pub builds: Option<BuildSettings>,
     /// Settings for building records.
     pub records: RecordSettings,
-    /// The settings that Debezium's keys select.
+    /// Record settings read from the Debezium-compatible configuration keys.
     pub debezium: DebeziumSettings,
     /// The connector's internal topics.
     pub topics: OwnTopics,

@@ -107,7 +107,8 @@ pub(super) fn snapshot(config: &Config) -> Result<SnapshotSettings, Problem> {
     })
 }
 
-/// Accepts any text, because a stored configuration with any value must still start (rule U5).
+/// Reads `cdc.snapshot.threads`. An invalid value is corrected with a warning, because a stored
+/// configuration with any value must still start (rule U5).
 pub(super) fn threads(config: &Config) -> usize {
     let given = config.text("cdc.snapshot.threads").trim();
     let threads = given.parse().unwrap_or(1).clamp(1, MAX_THREADS);

@@ -56,7 +56,9 @@ impl OracleTask {
         }
     }
 
-    /// Returns the offset that replaces another connector's, or `None` if the stored one stays.
+    /// Checks a stored offset that another connector may have written, and moves it back to the
+    /// oldest transaction that was open there. Returns the offset to store instead, or `None` if
+    /// the stored one stays.
     async fn offset_for_takeover(
         &self,
         start: &Start,

@@ -11,10 +11,11 @@ use crate::transaction::undo_resolver::{Blocks, Mark};
 use crate::transaction::undo_states::{UndoState, UndoStates};
 use crate::{OracleError, Verb};
 
-/// Approximate number of downgraded changes handled per pass over the log.
+/// Approximate number of downgraded (possibly only partly undone) large object changes handled per
+/// pass over the log.
 const CHANGES_PER_PASS: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
-/// Removes the downgraded changes whose row was rolled back.
+/// Removes downgraded (possibly only partly undone) large object changes whose row was rolled back.
 pub(super) fn sweep(fates: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
     if fates.downgraded() == 0 {
         return Ok(());
@@ -65,7 +66,7 @@ struct RowHistory(Vec<Event>);
 enum Event {
     Insert,
     Delete,
-    /// A downgraded change, by its index.
+    /// A large object change that may be only partly undone, by its index.
     Downgraded(u64),
 }
 

@@ -71,7 +71,8 @@ pub(super) enum UndoEffect {
     /// The undo reverses an earlier change and restores the row to before this one, so this change
     /// is removed too.
     Voids,
-    /// The undo is left over from a downgraded large object change, and has no effect.
+    /// The undo row belongs to a large object change that an earlier undo row already affected, and
+    /// has no effect.
     Surplus,
 }
 

@@ -66,7 +66,8 @@ pub(super) struct UndoResolver {
     /// Cache of the newest remaining changes. It is filled only when an undo needs it.
     newest: Option<Newest>,
     waiting: Waiting,
-    /// ROWID of the change that was just downgraded, while further undos of it may follow.
+    /// ROWID of the large object change that the last undo row affected, while further undo rows
+    /// for it may follow.
     downgraded: Option<Box<str>>,
 }
 

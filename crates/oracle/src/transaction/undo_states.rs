@@ -35,7 +35,7 @@ impl UndoStates {
         }
     }
 
-    /// Marks an intact change as downgraded.
+    /// Marks an intact change as downgraded: it is kept, but its large objects become unavailable.
     pub(super) fn downgrade(&mut self, number: u64) {
         *self.word(number) |= 0b01 << shift(number);
         self.downgraded += 1;
@@ -53,7 +53,8 @@ impl UndoStates {
         self.removed
     }
 
-    /// Returns the number of changes that are downgraded and not removed.
+    /// Returns the number of changes that are downgraded (kept with unavailable large objects) and
+    /// not removed.
     pub(super) const fn downgraded(&self) -> u64 {
         self.downgraded
     }

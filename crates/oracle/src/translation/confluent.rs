@@ -128,8 +128,8 @@ fn without(pattern: &str, head: &str) -> String {
     pattern.split('|').map(alternative).collect::<Vec<_>>().join("|")
 }
 
-/// Translates the topic template. Topics keep their names if these begin with a fixed word, which
-/// becomes the prefix.
+/// Translates the topic template. Topic names stay the same if the template begins with a fixed
+/// word, which becomes `cdc.topic.prefix`.
 fn template(it: &mut Translator<'_>, template: &str) -> (PropertyOutcome, String) {
     let name = it.given("name").unwrap_or("oracle");
     let ours = template

@@ -112,7 +112,8 @@ impl Bench {
     }
 }
 
-/// Polls and stores until the engine has run and then neither advanced nor delivered a change for 1.5 s.
+/// Polls the task and acknowledges its records until the engine has run and then, for 1.5 s,
+/// neither advanced nor delivered a change. Returns the records.
 async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
     let (mut records, mut heard) = (Vec::new(), Instant::now());
     let mut mined_to = None;
@@ -169,7 +170,8 @@ async fn first_position_is_stored_before_any_redo_is_read() {
     assert_eq!(bench.store.0.lock().unwrap().len(), 1, "only the first start stores");
 }
 
-/// A slow machine only lengthens the measured time, so it cannot fail this test.
+/// Checks that mining pauses between steps at the end of the redo. A slow machine only lengthens
+/// the measured time, so it cannot fail this test.
 #[tokio::test(flavor = "multi_thread")]
 async fn mining_pauses_at_the_end_of_the_redo_although_the_scn_always_advances() {
     for actions_per_poll in [0, 1] {
@@ -258,8 +260,9 @@ async fn task_stops_promptly_while_the_database_is_unreachable() {
     stop.await.expect("the engine ends before the shutdown timeout");
 }
 
-/// If the event's position covered the whole commit, a crash after the event would lose the
-/// remaining changes.
+/// Checks that a `reconnected` event has the commit and event index of the change before it. If its
+/// position covered the whole commit too early, a crash after the event would lose the remaining
+/// changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reconnect_during_a_transaction_is_reported_after_it() {
     let simulation = Simulation::at(SimulationSettings::seeded(3).with(Quirk::LobPieces), 200);

@@ -580,7 +580,8 @@ proptest! {
     }
 }
 
-/// Without this test, the parsers could agree by rejecting everything.
+/// Checks that both parsers accept valid statements. Otherwise they could agree by rejecting
+/// everything.
 #[test]
 fn both_parsers_accept_valid_statements() {
     for sql in WHOLE {
@@ -604,7 +605,8 @@ fn parsers_agree_on_prefixes_and_deletions_of_every_case() {
     }
 }
 
-/// The statement can then be sliced at the error's position for display.
+/// Checks that an error's position is a character boundary, so that the statement can be sliced
+/// there for display.
 #[test]
 fn error_position_is_a_character_boundary() {
     for sql in WHOLE {

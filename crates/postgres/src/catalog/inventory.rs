@@ -14,11 +14,13 @@ use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Autocreate, Settings, SnapshotMode};
 use crate::table_name::TableName;
 
-/// The rows of a table that are searched for one that predates a rewrite.
+/// Maximum number of a table's rows that are examined to find out whether any row predates a
+/// rewrite.
 const PROBED_ROWS: u32 = 100_000;
 
 impl Catalog {
-    /// Reads the inventory as of an exported snapshot, or as of now. It locks no user table.
+    /// Reads all tables and the publication from the catalog, as of an exported snapshot or as of
+    /// now. Locks no user table.
     pub(crate) async fn inventory(
         &self,
         settings: &Settings,
@@ -154,8 +156,11 @@ impl Catalog {
     }
 }
 
-/// The row of the system column `ctid` is never updated, so it dates the table's creation. A rename
-/// or a move to another schema updates the row type, and attaching or detaching updates every column.
+/// Query that lists the database's tables.
+///
+/// The catalog row of the system column `ctid` is never updated, so it dates the table's creation.
+/// A rename or a move to another schema updates the row type, and attaching or detaching updates
+/// every column.
 const TABLES: &str = "
     SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
            c.relpersistence = 'p' OR c.relkind = 'p', c.relreplident::text, c.relnatts,
@@ -217,7 +222,8 @@ const SCHEMAS: &str = "
     SELECT n.nspname::text, s.oid::text || ':' || s.xmin::text
     FROM pg_publication_namespace s JOIN pg_namespace n ON n.oid = s.pnnspid WHERE s.pnpubid = $1";
 
-/// Each row is a type with a label, an inner type, or both. The row types of tables are left out.
+/// Query that lists the parts of user-defined types. Each row is a type with a label, an inner
+/// type, or both. The row types of tables are left out.
 const TYPES: &str = "
     SELECT enumtypid, oid, enumlabel::text, NULL::oid FROM pg_enum
     UNION ALL SELECT c.reltype, 0, a.attnum::text, a.atttypid

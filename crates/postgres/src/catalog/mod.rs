@@ -214,8 +214,9 @@ const KEYS: &str = "
                ELSE i.indisprimary END
     ORDER BY i.indrelid, i.indisprimary DESC, x.relname";
 
-/// Whether the column `a` is as the transaction that created its table defined it. `born` is the table's
-/// column `ctid`. Storing a default updates a column too, in the command that stores the default.
+/// SQL condition that is true if column `a` is unchanged since the transaction that created its
+/// table. `born` is the table's column `ctid`. Storing a default also updates a column, in the
+/// command that stores the default.
 const IS_ORIGINAL: &str = "
     (a.xmin = born.xmin AND (a.cmin = born.cmin OR EXISTS (
         SELECT FROM pg_attrdef f WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum

@@ -13,7 +13,8 @@ use crate::schema::table_schema::TableFacts;
 use crate::table_name::TableName;
 
 impl Catalog {
-    /// Returns the facts that shape a table's records. Debezium's forms need the columns and the `key`.
+    /// Returns the catalog facts needed to build a table's records. The columns and the `key` are
+    /// needed for Debezium's value formats.
     pub(super) async fn table_facts(
         &self,
         oid: u32,
@@ -47,7 +48,8 @@ impl Catalog {
         Ok(rows.iter().map(name).collect())
     }
 
-    /// Returns the OID in the name of a possible work table, if that table exists.
+    /// Returns the OID of the table that `relation` rebuilds, if `relation` is named like the work
+    /// table of an online rebuild tool and the OID in its name belongs to an existing table.
     async fn rebuilt_table(&self, relation: &Relation) -> Result<Option<u32>, ConnectorError> {
         let work = WorkTable::recognize(Engine::Postgres, &relation.schema, &relation.table);
         let Some(oid) = work.and_then(|it| it.original?.parse::<u32>().ok()) else {

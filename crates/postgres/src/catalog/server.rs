@@ -17,7 +17,7 @@ use crate::xid::Visibility;
 /// The pause between two checks of the flushed WAL position.
 const FLUSH_PAUSE: Duration = Duration::from_millis(20);
 
-/// The transaction snapshot of a query, placed in the WAL.
+/// The transaction snapshot of a query, with the WAL position and the time at which it was taken.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct QueryPoint {
     pub(crate) visibility: Visibility,
@@ -128,11 +128,12 @@ impl Catalog {
         Ok(QueryPoint { visibility, barrier, time_us: row.get(1) })
     }
 
-    /// Lowers a point's barrier to a position that the stream is certain to reach.
+    /// Waits for the WAL to be flushed up to `point.barrier`, the position that the stream must
+    /// reach. If that takes too long, lowers the barrier to the flushed position.
     ///
-    /// The stream ends at the flushed WAL, and an idle server may not flush its last records for
-    /// long. Asynchronous commits are flushed within three times `wal_writer_delay` (manual,
-    /// "Asynchronous Commit"), so after that time the rest holds no visible commit.
+    /// The stream ends at the flushed WAL, and an idle server may not flush its last records for a
+    /// long time. Asynchronous commits are flushed within three times `wal_writer_delay` (manual,
+    /// "Asynchronous Commit"), so after that time the unflushed WAL holds no visible commit.
     pub(crate) async fn settle(&self, point: &mut QueryPoint) -> Result<(), ConnectorError> {
         let sql = "SELECT pg_current_wal_flush_lsn()::text, 3 * setting::int8
                    FROM pg_settings WHERE name = 'wal_writer_delay'";
@@ -194,7 +195,8 @@ const WAL_RETENTION: &str = "
                     ELSE pg_current_wal_lsn() END AS lsn) w
     WHERE s.slot_name::text = $1 AND s.plugin = 'pgoutput' AND s.database = current_database()";
 
-/// Managed services grant these privileges through roles such as `rds_replication` and `cloudsqlsuperuser`.
+/// Query for the privileges of the session's user. Managed services grant them through roles such
+/// as `rds_replication` and `cloudsqlsuperuser`.
 const ROLE: &str = "
     WITH member AS (SELECT rolname::text FROM pg_roles WHERE pg_has_role(oid, 'MEMBER'))
     SELECT rolsuper OR rolreplication OR EXISTS (SELECT FROM member WHERE rolname ~ '^rds_(replication|superuser)$'),

@@ -139,8 +139,8 @@ pub(crate) fn decide_or_replace(situation: &StartInputs<'_>) -> Result<Action, C
     Ok(action)
 }
 
-/// Decides after a stored intent. The slot may or may not have been created, but nothing was read
-/// from it.
+/// Chooses how to start when the stored offset only records the intent to create a slot. The slot
+/// may or may not have been created, but nothing was read from it.
 fn intent(
     situation: &StartInputs<'_>,
     stored: &StoredOffset,

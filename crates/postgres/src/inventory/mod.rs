@@ -71,7 +71,8 @@ pub(crate) struct Table {
     /// The columns of its record key.
     pub(crate) key: Vec<String>,
     pub(crate) has_deferrable_key: bool,
-    /// Empty unless the table is published, a parent, captured, or below a captured table.
+    /// The table's columns. Empty unless the table is published, a parent, captured, or below a
+    /// captured table.
     pub(crate) columns: Vec<Attribute>,
     /// The highest column number that was ever assigned.
     pub(crate) last_column: i16,
@@ -91,9 +92,10 @@ pub(crate) struct Table {
     pub(crate) creation: Creation,
     /// Whether the filter captures it, by its own name or an ancestor's. [`Inventory::new`] sets it.
     pub(crate) is_captured: bool,
-    /// Set by [`Inventory::new`] if the lists select it and it is not captured anyway.
+    /// The reason that the table is not captured although the lists select it. Set by
+    /// [`Inventory::new`].
     pub(crate) left_out: Option<LeftOut>,
-    /// Set by [`Inventory::new`] if the publication covers it.
+    /// The way in which the publication covers the table, if it does. Set by [`Inventory::new`].
     pub(crate) published: Option<Published>,
 }
 
@@ -112,6 +114,7 @@ pub(crate) struct Inventory {
     pub(crate) tables: BTreeMap<u32, Table>,
     pub(crate) publication: Option<Publication>,
     pub(crate) types: HashMap<u32, TypeParts>,
+    /// The parent tables that have exclusions or masks, with their current and former children.
     /// Empty until [`Self::set_families`].
     pub(crate) families: Families,
     pub(crate) visibility: Visibility,
@@ -140,7 +143,8 @@ impl Inventory {
         inventory
     }
 
-    /// Takes the remembered parents of tables into account. That never captures a further table.
+    /// Sets the remembered parents of tables, and decides again which tables are captured. This can
+    /// only leave out more tables, never capture more.
     pub(crate) fn set_families(&mut self, families: Families, filter: &Filter) {
         if std::mem::replace(&mut self.families, families) != self.families {
             self.select(filter);
@@ -215,14 +219,15 @@ impl Inventory {
         self.tables.values().filter(|table| table.is_captured)
     }
 
-    /// Returns the table whose name the records of `table` carry, or `None` if none are delivered.
+    /// Returns the table under whose name the rows of `table` are delivered, or `None` if they are
+    /// not delivered.
     pub(crate) fn output_of(&self, table: &Table) -> Option<&Table> {
         let output = self.tables.get(&table.published.as_ref()?.as_oid)?;
         let via_root = self.publication.as_ref()?.via_root;
         (output.is_captured && (via_root || !output.partitioned)).then_some(output)
     }
 
-    /// Returns the tables whose names records carry.
+    /// Returns the tables under whose names records are delivered.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = &Table> {
         self.captured().filter(|table| self.output_of(table).is_some_and(|it| it.oid == table.oid))
     }

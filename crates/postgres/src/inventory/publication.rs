@@ -42,8 +42,9 @@ pub(crate) struct Publication {
 pub(crate) struct Published {
     /// The table under whose name its changes are sent.
     pub(crate) as_oid: u32,
-    /// One text for each reason that it is covered, made of catalog row versions. Any statement that
-    /// interrupts a reason changes its text, so a text that persists proves continuous coverage.
+    /// One string for each way in which the publication covers the table, made of catalog row
+    /// versions. Any statement that interrupts that coverage changes the string, so an unchanged
+    /// string proves continuous coverage.
     pub(crate) paths: Vec<String>,
     /// Whether the publication lists the table itself, which makes `SET UNLOGGED` fail.
     pub(crate) is_listed: bool,

@@ -38,10 +38,11 @@ struct Shared {
     warnings: Vec<String>,
     /// The cause, while checks fail.
     failure: Option<String>,
-    /// Set when the task is ready for the next survey.
+    /// The stored table state that the next catalog survey needs. Set when the task is ready for
+    /// that survey.
     files: Option<Files>,
     survey: Option<Box<Survey>>,
-    /// Whether a survey was asked for after the last one began.
+    /// Whether another read of the catalog (a survey) was requested after the last one began.
     is_outdated: bool,
 }
 
@@ -101,7 +102,8 @@ impl Watch {
         Self { settings, shared, wake, _work: work }
     }
 
-    /// Asks for the next survey, which is to be compared with the state that has these files.
+    /// Tells the background checks that the task is ready for the next catalog survey. `files` is
+    /// the part of the stored table state that the survey needs.
     pub(crate) fn compared(&self, files: Files) {
         let mut shared = self.shared.lock();
         shared.files = Some(files);
@@ -110,13 +112,13 @@ impl Watch {
         }
     }
 
-    /// Requests the next survey without waiting for the interval.
+    /// Requests the next read of the catalog (a survey) without waiting for the check interval.
     pub(crate) fn hurry(&self) {
         self.shared.lock().is_outdated = true;
         self.wake.notify_one();
     }
 
-    /// Takes the newest survey.
+    /// Takes the newest result of reading the tables from the catalog, if there is one.
     pub(crate) fn survey(&self) -> Option<Box<Survey>> {
         self.shared.lock().survey.take()
     }

@@ -105,10 +105,13 @@ pub(crate) async fn empty_tables(
     Ok(catalog.empty_tables(&oids).await?.into_iter().collect())
 }
 
-/// Probes the tables whose files differ from `files`, and places the inventory in the WAL.
+/// Builds a survey: the inventory, the WAL position that the stream must reach before it is
+/// applied, and probes of the tables whose data files differ from `files`. A probe checks whether
+/// the table is empty or kept its older rows.
 ///
 /// # Errors
-/// When the server cannot be queried, or such a table is locked.
+///
+/// When the server cannot be queried, or a probed table is locked.
 pub(crate) async fn survey(
     catalog: &Catalog,
     (inventory, mut point): (Inventory, QueryPoint),

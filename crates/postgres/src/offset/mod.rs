@@ -122,7 +122,8 @@ pub(crate) struct StoredOffset {
     pub(crate) is_standby: bool,
     /// The text of the field `publication`. An operator removes it to accept the publication as it is.
     pub(crate) publication: Option<String>,
-    /// `None` until the state of the tables is stored.
+    /// Identifies the records of the state topic that this offset covers. `None` until the state of
+    /// the tables is stored.
     pub(crate) tables: Option<StateMark>,
     /// Every transaction whose commit record starts before this LSN is durable in the log.
     pub(crate) lsn: Lsn,
@@ -231,8 +232,8 @@ impl StoredOffset {
         offset
     }
 
-    /// Returns the catalog rows that a version 1 offset lists for each table. The publication's own
-    /// row is under the empty name.
+    /// Returns the publication's catalog row versions that a version 1 offset lists for each table.
+    /// The publication's own row is under the empty name.
     pub(crate) fn listed_rows(&self) -> Option<HashMap<String, String>> {
         serde_json::from_str(self.publication.as_deref()?).ok()
     }

@@ -93,10 +93,11 @@ impl Delivery {
         self.must_store = true;
     }
 
-    /// Returns the version of a table that has these columns, and describes it if it is new.
+    /// Returns the version of a table that has these columns. Appends a table description record if
+    /// the version is new.
     ///
-    /// While changes flow, `renames` gives the new names of columns. A new version then precedes the next transaction, and a
-    /// DDL record announces it on a trail.
+    /// While streaming, `renames` gives the new names of columns. A new version then precedes the
+    /// next transaction, and on a trail a DDL record announces it.
     pub(crate) fn describe(
         &mut self,
         name: &TableName,

@@ -50,7 +50,7 @@ impl Output {
 }
 
 impl Delivery {
-    /// Appends a heartbeat. It must be between two transactions.
+    /// Appends a heartbeat record. Call this only between transactions.
     pub(crate) fn heartbeat(&self, topic: &Arc<str>, items: &mut Vec<SourceItem>) {
         self.side(topic, side::heartbeat(&self.output.settings.prefix, now_us()), items);
     }

@@ -36,7 +36,8 @@ use crate::table_name::list;
 use crate::tracking::state::TableState;
 use crate::xid::{Commit, precedes};
 
-/// The lane of every PostgreSQL source (rule P5).
+/// The name of the ordered sequence (lane) that all changes of a PostgreSQL source belong to (rule
+/// P5).
 pub(crate) const LANE: &str = "pg";
 
 /// The name under which transaction metadata counts logical decoding messages.
@@ -66,8 +67,8 @@ impl Open {
         Commit { xid: self.xid, lsn: self.commit_lsn }
     }
 
-    /// Counts one event, which is `parts` events of a table in the metadata. Returns its origin, or `None`
-    /// if a stored offset covers it.
+    /// Counts one event of the transaction; the transaction metadata counts it as `parts` events of
+    /// `table`. Returns the event's origin, or `None` if a stored offset already covers the event.
     #[inline]
     fn count(
         &mut self,
@@ -106,10 +107,12 @@ pub(super) struct KeyComparison {
 /// Turns pgoutput messages into records.
 #[derive(Debug)]
 pub(crate) struct EventBuilder {
-    /// Its `at` is the floor: every transaction whose commit record starts below it was yielded.
+    /// Builds the records. Every transaction whose commit record starts below `delivery.at` has
+    /// been yielded.
     pub(super) delivery: Delivery,
     pub(super) changes: ChangeLog,
-    /// Set when the stream shows a table that the stored state does not.
+    /// Set when the stream shows a table that is not in the stored state, so that the catalog must
+    /// be read again.
     pub(super) wants_survey: bool,
     /// Set when [`Self::apply`] needs a key comparison by the server. The caller must supply the
     /// answer and apply the message again.
@@ -507,8 +510,8 @@ impl EventBuilder {
         self.relations.get(&oid).ok_or_else(|| undescribed(oid))
     }
 
-    /// Decides whether a relation is captured. Under a root, the Relation message just before a row is
-    /// that of the partition that holds the row.
+    /// Decides whether a relation is captured. If partitions are published under their root's name,
+    /// the Relation message just before a row identifies the partition that holds the row.
     fn attribute(
         &mut self,
         oid: u32,
@@ -732,7 +735,8 @@ impl EventBuilder {
     }
 }
 
-/// Returns the part of a transaction that precedes an event, if there is any.
+/// Returns the offset's record of a partly delivered transaction, or `None` if no event precedes
+/// `event_index`.
 fn partial(commit_lsn: Lsn, event_index: u64) -> Option<Partial> {
     (event_index > 0).then_some(Partial { commit_lsn, event_index })
 }

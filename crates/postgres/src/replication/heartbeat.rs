@@ -46,7 +46,7 @@ impl Heartbeat {
         Some(Self { topic, interval, due: Instant::now(), failure, _query: query })
     }
 
-    /// Appends a heartbeat if one is due. It must be between two transactions.
+    /// Appends a heartbeat record if one is due. Call this only between transactions.
     pub(super) fn beat(&mut self, delivery: &Delivery, items: &mut Vec<SourceItem>) {
         if self.due <= Instant::now() && !delivery.tracker.has_changes() {
             self.due = Instant::now() + self.interval;

@@ -17,11 +17,12 @@ const BACKLOG_LAG_US: i64 = 200_000;
 /// The pause during which a backlog accumulates in the socket buffers.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(8);
 
-/// The sockets count as empty after an interval with fewer than [`FULL_INTERVAL_BYTES`].
+/// The interval over which received bytes are counted. The socket buffers count as empty after an
+/// interval with fewer than [`FULL_INTERVAL_BYTES`].
 const INTERVAL: Duration = Duration::from_micros(300);
 const FULL_INTERVAL_BYTES: usize = 24 * 1024;
 
-/// Without a backlog, this many small reads are allowed in a millisecond.
+/// The number of small reads allowed per millisecond when there is no backlog.
 const BURST: u32 = 8;
 
 /// After a read of this many bytes, more data is probably waiting. A TLS record is as large.

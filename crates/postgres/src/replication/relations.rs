@@ -20,7 +20,8 @@ pub(super) struct KnownRelation {
     pub(super) facts: RelationFacts,
     /// Whether its changes are delivered. It is decided at its next change.
     pub(super) is_captured: Option<bool>,
-    /// Its first snapshot, while changes may still come that the snapshot contains.
+    /// The table's initial snapshot. Kept while the stream may still send changes that the snapshot
+    /// already contains.
     pub(super) first: Option<FirstSnapshot>,
     /// Its current version, once a change has needed it.
     pub(super) table: Option<Arc<Table>>,
@@ -28,7 +29,8 @@ pub(super) struct KnownRelation {
     /// used.
     pub(super) key_pending: Option<u32>,
     pub(super) has_narrow_partition: bool,
-    /// The tables whose column rules reach it, as of its last attribution.
+    /// The tables whose column rules apply to this relation, as of the last decision on whether it
+    /// is captured.
     pub(super) lineage: Lineage,
     /// The partitions that are published under its name and have column rules of their own.
     pub(super) restricted_partitions: Option<BTreeSet<TableName>>,

@@ -17,7 +17,7 @@ use crate::lsn::Lsn;
 /// The size of one write or read.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// The transactions that may be open at once. Each has a file descriptor.
+/// Maximum number of transactions that are spooled at once. Each uses a file descriptor.
 const TRANSACTIONS: usize = 128;
 
 /// The aborted subtransactions that one transaction may have.

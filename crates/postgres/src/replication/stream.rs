@@ -69,16 +69,18 @@ pub(crate) struct Stream {
     external_signals: Option<Signals>,
     heartbeat: Option<Heartbeat>,
     incremental: Incremental,
-    /// A survey that waits for the stream to reach its barrier.
+    /// A survey of the catalog that is applied once the stream reaches the LSN in its `barrier`.
     survey: Option<Box<Survey>>,
-    /// Whether the first survey was asked for.
+    /// Whether the first read of the catalog's tables (a survey) was requested.
     is_watched: bool,
-    /// Whether a survey was applied. Jobs wait for it, because the tables may have changed.
+    /// Whether the stored state has been compared with the catalog. Snapshot jobs wait for that,
+    /// because the tables may have changed.
     is_surveyed: bool,
     /// The next transaction commits here or later.
     next_commit: Lsn,
     notices: VecDeque<String>,
-    /// The sentences about stale tables, as of the last change of the state.
+    /// The warnings about tables whose consumers have stale copies, as of the last change of the
+    /// state.
     stale: Vec<String>,
     stored: Reached,
     /// False until the offset at the end of a preceding snapshot is stored.

@@ -377,8 +377,9 @@ fn status_update(stored: Lsn, ask: bool) -> BytesMut {
     out
 }
 
-/// Since release 18 the server only warns about a missing publication, and leaves out the changes.
-/// The notice is recognized by its routine, because its text is translated.
+/// Returns true if a server notice says that the publication is missing. Since PostgreSQL 18 the
+/// server only warns about that, and leaves out the changes. The notice is recognized by its
+/// routine name, because its text is translated.
 fn skips_publication(notice: &[u8]) -> bool {
     notice.split(|byte| *byte == 0).any(|field| field == b"RLoadPublications")
 }

@@ -14,10 +14,12 @@ use crate::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
 pub(crate) struct RelationFacts {
     pub(crate) exists: bool,
     pub(crate) is_partitioned: bool,
-    /// The existing table whose OID is in its name, as in that of a work table.
+    /// The OID of the table that this one rebuilds, if this one is named like the work table of an
+    /// online rebuild tool and that table exists.
     pub(crate) rebuilt_table: Option<u32>,
     pub(crate) column_numbers: HashMap<String, i16>,
-    /// The oldest column version, if no column is as it was created. Detaching changes all columns.
+    /// The oldest of the transactions that last changed each column. Set only if every column has
+    /// changed since the table was created, as happens when a partition is detached.
     pub(crate) all_columns_changed_by: Option<u32>,
     /// The columns of its record key.
     pub(crate) key: Vec<String>,

@@ -15,7 +15,8 @@ use crate::pgoutput::{Relation, ReplicaIdentity};
 use crate::settings::{Settings, TypeModes};
 use crate::table_name::TableName;
 
-/// The catalog's facts that shape a table's records. Only Debezium's forms need `columns` and `key`.
+/// The catalog facts needed to build a table's records. `columns` and `key` are needed only for
+/// Debezium's value formats.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TableFacts {
     /// The table's columns by name.

@@ -84,7 +84,7 @@ pub(crate) struct Settings {
     pub(crate) tombstones: bool,
     /// Debezium's value modes, if the configuration sets them (rule R6).
     pub(crate) modes: Option<ValueModes>,
-    /// Debezium's forms of arrays and other types, under `debezium.defaults`.
+    /// Debezium's formats for arrays and other types. Set under `debezium.defaults`.
     pub(crate) types: Option<TypeModes>,
     /// The settings that all database sources share.
     pub(crate) options: Options,
@@ -115,7 +115,7 @@ pub(crate) struct Settings {
     /// The limit on spilled transactions, bytes.
     pub(crate) spill_limit: u64,
     pub(crate) spill_dir: PathBuf,
-    /// See [`fingerprint`].
+    /// A hash of the settings that determine which events a transaction has; see [`fingerprint`].
     pub(crate) fingerprint: String,
     pub(crate) adopt: Adopt,
     /// The placeholder for a value that the server did not send.

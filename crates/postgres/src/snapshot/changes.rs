@@ -14,7 +14,7 @@ use crate::schema::table_schema::Table;
 use crate::table_name::TableName;
 use crate::xid::{Commit, Visibility, precedes};
 
-/// The streamed transactions that are remembered.
+/// The number of recently streamed transactions that are remembered.
 const RECENT_COMMITS: usize = 65_536;
 
 /// The memory for the changes of the table that is being read.
@@ -32,7 +32,7 @@ pub(crate) struct ChangeLog {
     table: Option<TableName>,
     changes: Vec<(Commit, Arc<Table>, Message)>,
     bytes: usize,
-    /// The last commit that `changes` was cleared in, because it grew too large.
+    /// The last commit during which `changes` grew too large and was cleared.
     overflow: Option<Commit>,
     /// The last snapshot that was applied. Later ones contain everything that it does.
     seen: Option<Visibility>,

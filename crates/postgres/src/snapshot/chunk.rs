@@ -41,7 +41,7 @@ pub(super) struct Query {
     pub(super) condition: Option<String>,
     pub(super) rows: Rows,
     pub(super) lists_writers: bool,
-    /// The point of the previous chunk.
+    /// The transaction snapshot and WAL position at which the previous chunk was read.
     pub(super) previous: Option<QueryPoint>,
 }
 
@@ -52,7 +52,8 @@ impl Query {
     }
 }
 
-/// A chunk that waits for the stream to reach its barrier.
+/// A chunk of rows that has been read. It is held until the stream reaches the WAL position of the
+/// read.
 pub(super) struct Chunk {
     pub(super) query: Query,
     pub(super) point: QueryPoint,

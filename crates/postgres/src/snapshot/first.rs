@@ -39,7 +39,7 @@ pub(crate) struct Exported {
     /// It contains the transactions whose commit records start below this position, and no others.
     pub(crate) point: Lsn,
     pub(crate) time_us: i64,
-    /// Whether an earlier run may have written rows that no offset covers.
+    /// Whether an earlier run may have written snapshot rows that no stored offset covers.
     pub(crate) is_resumed: bool,
 }
 
@@ -216,7 +216,8 @@ impl FirstReader {
         Ok(())
     }
 
-    /// Delivers the oldest line, if there is one. `mark` is its mark as the last row of a chunk.
+    /// Delivers the oldest buffered `COPY` row, if there is one. `mark` gives the row's
+    /// `source.snapshot` value, unless the row is marked as the first of its table.
     fn row(
         &mut self,
         mark: SnapshotMark,

@@ -66,13 +66,14 @@ enum Step {
 
 struct Active {
     name: TableName,
-    /// The scope and the start of the job, which show whether it was replaced.
+    /// A copy of the job without its progress, used to detect that the job was replaced.
     identity: Job,
     step: Step,
     started: Instant,
     /// Whether the table turned out to have no sorted key.
     is_unordered: bool,
-    /// Whether no transaction from before the change log can still be invisible.
+    /// Whether every transaction from before the change log began is known to be visible to
+    /// queries.
     is_verified: bool,
     /// The writers that must end first. Their rows may predate the table's publication.
     blockers: Option<Vec<u32>>,
@@ -129,7 +130,8 @@ impl Incremental {
         self.active.is_some()
     }
 
-    /// Returns the position at which the stream must let the next step run.
+    /// Returns the WAL position that the stream must reach before the waiting chunk can be
+    /// delivered, if a chunk is waiting.
     pub(crate) fn barrier(&self) -> Option<Lsn> {
         match &self.active.as_ref()?.step {
             Step::Due(chunk) => Some(chunk.point.barrier),
@@ -305,7 +307,8 @@ impl Incremental {
         Ok(Step::Reading(Background::spawn(read)))
     }
 
-    /// Delivers a chunk if the stream has reached it and it can be brought up to date.
+    /// Delivers a snapshot chunk, provided that the stream has reached the chunk's barrier LSN and
+    /// the chunk's rows can be updated with the changes streamed since they were read.
     fn offer(
         &mut self,
         active: &mut Active,
@@ -630,8 +633,8 @@ fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
     Step::Pausing(Instant::now())
 }
 
-/// Retries an error that can clear. Otherwise a requested snapshot fails alone, and one that rule R7
-/// demands stops the task.
+/// Handles an error in a snapshot job. A transient error is retried. Otherwise a requested snapshot
+/// fails without stopping the task, and a snapshot that rule R7 demands stops the task.
 fn fail(
     active: &mut Active,
     error: ConnectorError,

@@ -30,7 +30,8 @@ pub(super) type Batch = Result<Option<Vec<Bytes>>, ConnectorError>;
 pub(super) enum Piece {
     /// A table starts, or continues after a key.
     Table { target: Arc<Target>, layout: Arc<Layout>, is_resumed: bool },
-    /// The table's rows up to a key, or to its end, and the mark of the last of them.
+    /// The table's rows up to the key `through`, or to its end. `end` is the `source.snapshot`
+    /// value of the last row.
     Chunk { rows: mpsc::Receiver<Batch>, through: Option<Key>, end: SnapshotMark },
 }
 
@@ -41,7 +42,7 @@ struct Planner {
     exported: Arc<str>,
     catalog: Catalog,
     pieces: mpsc::Sender<Result<Piece, ConnectorError>>,
-    /// Each reader returns its connection when it is done.
+    /// The reader tasks. Each returns its connection when it is done.
     readers: JoinSet<Option<Catalog>>,
 }
 

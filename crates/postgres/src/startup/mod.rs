@@ -37,11 +37,11 @@ pub(crate) use stored::{forms_unstated, read};
 
 /// A started source.
 pub(crate) struct Opened {
-    /// Its table state must be stored before anything else is written.
+    /// Builds the records. Its table state must be stored before anything else is written.
     pub(crate) delivery: Delivery,
-    /// Set if tables are read before changes.
+    /// The reader of the initial snapshot. Set if tables are read before changes are streamed.
     pub(crate) first: Option<FirstReader>,
-    /// The temporary slot that exports their snapshot.
+    /// The name of the temporary slot that exports the snapshot for `first`.
     pub(crate) temporary: Option<String>,
     pub(crate) opening: Opening,
     pub(crate) findings: Vec<Finding>,
@@ -220,7 +220,8 @@ impl Starter<'_> {
         self.store.store(&offset.write()).await.map(|()| offset)
     }
 
-    /// Brings the stored state up to the log, and widens the publication. Returns the tables that join.
+    /// Updates the stored state with what the log already holds, and adds new tables to the
+    /// publication. Returns the tables that are newly captured.
     async fn resume(
         &mut self,
         delivery: &mut Delivery,
@@ -269,7 +270,8 @@ impl Starter<'_> {
         Ok(joining)
     }
 
-    /// Exports a snapshot if tables wait for one, and takes the baseline as of it.
+    /// Completes the start. Exports a snapshot if any table waits to be read, and records the
+    /// tables' state as of that snapshot for later comparisons.
     async fn finish(
         mut self,
         mut delivery: Delivery,
@@ -353,8 +355,9 @@ fn restore_topics(
     Ok(())
 }
 
-/// Returns true if a table that was delivered before cannot be read like a new one. Only a job writes
-/// tombstones, or leaves out the marks that would void the rows whose deletes are skipped.
+/// Returns true if a table that was delivered before needs an incremental snapshot job instead of
+/// an initial snapshot. Only a job writes tombstones. Only a job can also omit the begin and end
+/// marks, which would make consumers discard rows whose deletes are skipped.
 fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> bool {
     (settings.is_per_table() || settings.skipped.delete) && history.knows(&name.to_string())
 }

@@ -14,7 +14,8 @@ use crate::lsn::Lsn;
 use crate::settings::Settings;
 use crate::table_name::quoted;
 
-/// The wait for a slot that is in use, usually by this connector's previous WAL sender.
+/// Maximum number of checks while waiting for a slot that is in use, usually by this connector's
+/// previous WAL sender.
 const ACTIVE_TRIES: u32 = 20;
 const ACTIVE_PAUSE: Duration = Duration::from_millis(250);
 

@@ -14,8 +14,8 @@ use crate::schema::relation::RelationFacts;
 use crate::table_name::TableName;
 use crate::xid::{Commit, precedes};
 
-/// The number of `TRUNCATE` marks kept for a table. Losing an older mark only causes an extra
-/// snapshot.
+/// The number of `TRUNCATE` commits remembered for a table. Forgetting an older one only causes an
+/// extra snapshot.
 const MARKS: usize = 64;
 
 impl Tracker {
@@ -55,8 +55,8 @@ impl Tracker {
         true
     }
 
-    /// Returns true for a work table, and if an exclusion names the table or a parent that it has, had
-    /// or may have had (rule R10).
+    /// Returns true if a table's rows must not be delivered: it is a work table, or an exclusion
+    /// names it or a parent that it has, had or may have had (rule R10).
     fn is_withheld(&self, name: &TableName, relation: &Relation, facts: &RelationFacts) -> bool {
         let (filter, lineage) = (&self.settings.filter, &facts.table.lineage);
         let exists = |oid| facts.rebuilt_table == Some(oid) || self.tables.contains_key(&oid);
@@ -85,7 +85,9 @@ impl Tracker {
         true
     }
 
-    /// Returns the families that fit a table that was dropped or detached before any comparison saw it.
+    /// Returns the parents with exclusions or masks that a table may have belonged to, judging by
+    /// its columns. Applies only to a table that was dropped or detached before any catalog
+    /// comparison saw it.
     fn possible_families(
         &self,
         relation: &Relation,
@@ -101,8 +103,9 @@ impl Tracker {
         self.families.0.iter().filter(move |(_, family)| is_unknown && family.fits(&columns))
     }
 
-    /// Returns the names that a dropped table's name extends, as `orders_2026` extends `orders`. If no
-    /// comparison saw the table, its parent may have come and gone unseen too.
+    /// Guesses the parents of a dropped table from the prefixes of its name, such as `orders` for
+    /// `orders_2026`. If no catalog comparison saw the table, its parent may also have been created
+    /// and dropped unseen.
     fn namesakes(&self, relation: &Relation, facts: &RelationFacts) -> Vec<TableName> {
         if facts.exists || self.tables.get(&relation.oid).is_some_and(|it| it.first_seen.is_none())
         {
@@ -116,7 +119,7 @@ impl Tracker {
         names.filter(|name| !is_ordinary(name)).collect()
     }
 
-    /// Returns the tables whose column rules reach a relation of the stream.
+    /// Returns the tables whose column rules apply to a relation of the stream.
     pub(crate) fn lineage(&self, relation: &Relation, facts: &RelationFacts) -> Lineage {
         let mut lineage = facts.table.lineage.clone();
         if lineage.oids.is_empty() {
@@ -198,7 +201,8 @@ impl Tracker {
         is_other
     }
 
-    /// Notes a `TRUNCATE` of the table `oid`, which explains its new file and those of its partitions.
+    /// Records a `TRUNCATE` of the table `oid`, so that the new data files of the table and its
+    /// partitions are not mistaken for a rewrite.
     pub(crate) fn note_truncation(&mut self, oid: u32, commit: Commit) {
         let Some(table) = self.tables.get(&oid) else { return };
         let oids: Vec<u32> = match table.is_partitioned {

@@ -11,7 +11,8 @@ use crate::inventory::{Inventory, Table};
 use crate::offset::State;
 use crate::table_name::TableName;
 
-/// The path of a table whose coverage is known to have been interrupted.
+/// The placeholder in a table's `paths` when the publication is known to have stopped covering the
+/// table for a time.
 const INTERRUPTED: &str = "interrupted";
 
 impl Tracker {
@@ -45,9 +46,9 @@ impl Tracker {
         }
     }
 
-    /// Takes the baseline for an offset without table state, such as one of form 1. What that offset
-    /// shows to have changed is left for the first comparison to find. `is_described` reports whether
-    /// a table has delivered records.
+    /// Records the initial table state for an offset that has none, such as a version 1 offset.
+    /// Changes that the offset reveals are left for the first comparison to find. `is_described`
+    /// reports whether a table has delivered records.
     pub(crate) fn migrate(
         &mut self,
         inventory: &Inventory,

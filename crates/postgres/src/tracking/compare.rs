@@ -22,7 +22,8 @@ use crate::xid::{Horizon, precedes};
 /// `text` and `varchar`, whose values have the same text.
 const STRING_TYPES: [u32; 2] = [25, 1043];
 
-/// An inventory, with the probes of the tables whose files changed.
+/// One reading of the catalog's tables, with the results of probing the tables whose data files
+/// changed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) inventory: Inventory,
@@ -34,7 +35,8 @@ pub(crate) struct Survey {
     pub(crate) empty: HashSet<u32>,
 }
 
-/// The part of the state that decides which tables a survey captures and probes.
+/// The part of the stored state that decides which tables a read of the catalog treats as captured,
+/// and which it probes for rewrites.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
@@ -42,7 +44,7 @@ pub(crate) struct Files {
     pub(crate) families: Families,
 }
 
-/// A change of what a name contains, without row events.
+/// A change to the rows under a table name that the stream did not report as row events.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Drift {
     pub(crate) name: TableName,
@@ -200,7 +202,9 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Keeps the marks that the inventory is too old to explain, and acts on the other names.
+    /// Copies to `new` the `TRUNCATE` events and temporary published names that are newer than the
+    /// inventory. Reports a drift for each older name under which the table's rows were temporarily
+    /// published.
     fn carry_over(&mut self, old: &TableState, new: &mut TableState) -> Result<(), ConnectorError> {
         let visibility = &self.survey.inventory.visibility;
         new.is_empty |= old.is_empty && old.file == new.file;
@@ -232,7 +236,8 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Returns how the rows of a table that kept its output may have changed.
+    /// Returns the reason that a table's rows may have changed without row events, if there is one.
+    /// Applies to a table that is still delivered under the same name.
     fn changed(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
         let is_attached_again = new.is_under_root()
             && !old.ancestors.iter().map(|it| it.1).eq(new.ancestors.iter().map(|it| it.1));
@@ -472,7 +477,8 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Stops at a table that was captured and cannot be published, unless only warnings are wanted.
+    /// Handles a table that was captured and cannot be published. Returns an error that stops the
+    /// task, unless the settings ask only for a warning.
     fn unpublished(&mut self, table: &Table, what: String) -> Result<(), ConnectorError> {
         let settings = &self.tracker.settings;
         if !self.blocked.contains(&table.oid) {

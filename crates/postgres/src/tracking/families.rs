@@ -17,7 +17,8 @@ fn is_restricted(settings: &Settings, name: &TableName, columns: &[String]) -> b
 }
 
 impl Files {
-    /// Gives an inventory the remembered families, with the members that it adds to them.
+    /// Gives an inventory the remembered parents that have exclusions or masks (families), extended
+    /// by the parents and children that the inventory shows.
     pub(crate) fn recall(&self, inventory: &mut Inventory, settings: &Settings) {
         let mut families = self.families.clone();
         let tables = || inventory.tables.values();
@@ -76,8 +77,8 @@ impl Tracker {
         &self.families
     }
 
-    /// Brings the families up to the inventory of a start. No member is forgotten, because the stream
-    /// may still have its changes.
+    /// Updates the remembered children of parents with exclusions or masks from the inventory read
+    /// at startup. No child is forgotten, because the stream may still have its changes.
     pub(crate) fn recall(&mut self, inventory: &mut Inventory) {
         let mut files = self.files();
         // The rule may be newer than the last comparison, or release 0.2.0 may have stored the state.
@@ -93,7 +94,8 @@ impl Tracker {
         self.set_families(&inventory.families);
     }
 
-    /// Stores the families of a survey that the stream has passed, without the tables that are gone.
+    /// Stores the parents that have exclusions or masks, with their children, once the stream has
+    /// passed the inventory. Tables that no longer exist are dropped from them.
     pub(super) fn keep_families(&mut self, inventory: &Inventory) {
         let mut families = inventory.families.clone();
         families.0.retain(|name, family| {

@@ -12,7 +12,8 @@ use crate::schema::key_order::Key;
 use crate::settings::ChangeHandling;
 use crate::table_name::TableName;
 
-/// The partial snapshots that may wait for one table. More become one of the whole table.
+/// Maximum number of partial snapshots that may wait for one table. Beyond it, they are replaced by
+/// one snapshot of the whole table.
 const WAITING_JOBS: usize = 64;
 
 /// The rows that a job repairs one by one. With more, the table is read again.
@@ -36,8 +37,8 @@ impl Snapshots {
 }
 
 impl Tracker {
-    /// Makes a comparison the stored state, and responds to its drifts. Returns a sentence for each
-    /// name that is affected.
+    /// Stores the result of a comparison as the table state, and responds to each table that
+    /// changed without row events. Returns a message for each affected table name.
     pub(crate) fn apply(
         &mut self,
         survey: &Survey,
@@ -139,17 +140,17 @@ impl Tracker {
         (is_read || *scope == Scope::Empty).then(|| format!("{reason}; {response}"))
     }
 
-    /// Adds a job for a name.
+    /// Queues a snapshot job for a table.
     pub(crate) fn queue_job(&mut self, name: &TableName, job: Job) {
         self.change_snapshots(name, |it| it.queue(job));
     }
 
-    /// Returns the first job of each name that has one.
+    /// Returns the first snapshot job in the queue of each table that has one.
     pub(crate) fn jobs(&self) -> impl Iterator<Item = (&TableName, &Job)> {
         self.queue.iter().filter_map(|name| Some((name, self.job(name)?)))
     }
 
-    /// Returns the first job of a name.
+    /// Returns the first snapshot job in a table's queue.
     pub(crate) fn job(&self, name: &TableName) -> Option<&Job> {
         self.snapshots.get(name)?.jobs.front()
     }
@@ -158,7 +159,8 @@ impl Tracker {
         self.change_snapshots(name, |it| it.jobs.front_mut().map_or((), change));
     }
 
-    /// Ends the first job of a name. `failure` is the cause if it did not complete.
+    /// Ends the first snapshot job in a table's queue. `failure` is the cause if the job did not
+    /// complete.
     pub(crate) fn end_job(&mut self, name: &TableName, ending: Ending, failure: Option<String>) {
         self.change_snapshots(name, |it| {
             let Some(job) = it.jobs.pop_front() else { return };
@@ -175,7 +177,7 @@ impl Tracker {
         });
     }
 
-    /// Cancels every job, and returns the names that had any.
+    /// Cancels every snapshot job, and returns the names of the tables that had any.
     pub(crate) fn cancel_jobs(&mut self) -> Vec<TableName> {
         let names: Vec<TableName> = self.queue.iter().cloned().collect();
         for name in &names {
@@ -202,7 +204,7 @@ impl Tracker {
         });
     }
 
-    /// Returns a sentence for each of the first tables whose consumers have a stale copy.
+    /// Returns a warning for each table whose consumers have a stale copy, up to ten.
     pub(crate) fn stale(&self) -> impl Iterator<Item = String> {
         let stale =
             self.snapshots.iter().filter(|(_, it)| !it.jobs.iter().any(|job| job.scope.replaces()));

@@ -46,9 +46,10 @@ pub(crate) struct Tracker {
     header: Header,
     tables: BTreeMap<u32, TableState>,
     snapshots: BTreeMap<TableName, Snapshots>,
-    /// The families in `snapshots`.
+    /// The parents that have exclusions or masks, with their current and former children, as stored
+    /// in `snapshots`.
     families: Families,
-    /// The names that have jobs.
+    /// The names of the tables that have snapshot jobs.
     queue: BTreeSet<TableName>,
     changed: BTreeSet<EntryId>,
     /// The last commit in which the stream described each table for a row.
@@ -61,10 +62,12 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
-    /// Loads the state that `offset` covers. It is empty if the offset has no mark.
+    /// Loads the table state that `offset` covers. The state is empty if the offset refers to no
+    /// records of the state topic.
     ///
     /// # Errors
-    /// When the topic lacks some of it, unless the operator has accepted that.
+    ///
+    /// When the topic lacks part of the state, unless the operator has accepted that.
     pub(crate) fn load(
         settings: &Arc<Settings>,
         records: StoredRecords,
@@ -151,7 +154,7 @@ impl Tracker {
         table.map(TableState::ancestor_names).unwrap_or_default()
     }
 
-    /// Returns the configured condition on the snapshots of a name.
+    /// Returns the configured SQL condition on the rows of a table's snapshots.
     pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<&str> {
         let settings = &self.settings;
         let ancestors = settings.options.snapshot.key().map(|_| self.ancestors_of(name));
@@ -177,7 +180,7 @@ impl Tracker {
         }
     }
 
-    /// Changes the snapshots of a name.
+    /// Modifies the snapshot state of a table.
     pub(crate) fn change_snapshots(
         &mut self,
         name: &TableName,
@@ -208,7 +211,7 @@ impl Tracker {
         self.positions.at(at)
     }
 
-    /// Records that an offset with this mark is stored.
+    /// Records that an offset was stored which covers the state topic up to `mark`.
     pub(crate) fn set_stored(&mut self, mark: Option<StateMark>) {
         let mark = mark.filter(|mark| mark.epoch == self.journal.mark().epoch);
         self.stored = self.stored.max(mark.map_or(0, |mark| mark.sequence));

@@ -20,7 +20,7 @@ pub(crate) struct Header {
     /// The fingerprint of the configuration under which the tables were last compared.
     pub(crate) fingerprint: String,
     pub(crate) publication: PublicationState,
-    /// The point of the exported snapshot that is being read.
+    /// The WAL position of the exported snapshot that is being read.
     pub(crate) point: Option<Lsn>,
     /// The event index of the next snapshot record.
     pub(crate) index: u64,
@@ -66,7 +66,7 @@ pub(crate) struct ColumnState {
     pub(crate) former_name: Option<String>,
     pub(crate) type_oid: u32,
     pub(crate) version: u32,
-    /// See [`Inventory::label_digest`].
+    /// A digest of the labels in the column's type; see [`Inventory::label_digest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<(u32, String)>,
 }
@@ -81,7 +81,9 @@ pub(crate) struct TableState {
     pub(crate) is_partitioned: bool,
     /// The partitioned tables above it, each with the transaction that attached the one below.
     pub(crate) ancestors: Vec<(TableName, u32)>,
-    /// See [`Published::paths`](crate::inventory::Published::paths). Empty while it is not published.
+    /// The ways in which the publication covers the table; see
+    /// [`Published::paths`](crate::inventory::Published::paths). Empty while the table is not
+    /// published.
     pub(crate) paths: Vec<String>,
     pub(crate) column_list: Option<Vec<i16>>,
     /// Whether it can neither become unlogged nor be truncated without an event.
@@ -94,7 +96,8 @@ pub(crate) struct TableState {
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
-    /// Set if only the stream has shown the table so far.
+    /// The commit in which the stream first showed the table. Set only while no catalog comparison
+    /// has seen the table.
     pub(crate) first_seen: Option<Commit>,
     /// The `TRUNCATE` events since the last comparison.
     pub(crate) truncations: Vec<Commit>,
@@ -196,13 +199,13 @@ pub(crate) struct Snapshots {
     /// Whether consumers keep the rows of a table that no longer has the name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_leftovers: bool,
-    /// The family of the parent table with this name. It has no entry of its own, because release
-    /// 0.2.0 rejects entries of another kind.
+    /// The current and former children of the parent table with this name. They have no state entry
+    /// of their own, because release 0.2.0 rejects entries of another kind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) family: Option<Family>,
 }
 
-/// Keys that were read as of one point.
+/// A range of keys whose rows were read as of one WAL position.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Range {
     /// The last key. `None` is the end of the table.
@@ -216,7 +219,7 @@ pub(crate) struct Range {
 #[serde(default)]
 pub(crate) struct FirstSnapshot {
     pub(crate) ranges: Vec<Range>,
-    /// Set once the table was interrupted.
+    /// The key columns that order the ranges. Set once the table's snapshot has been interrupted.
     pub(crate) order: KeyOrder,
     /// The event index after the last row that `ranges` covers.
     pub(crate) index: u64,
@@ -274,7 +277,8 @@ impl Scope {
 #[serde(default)]
 pub(crate) struct Job {
     pub(crate) scope: Scope,
-    /// Set if the connector started it because the table changed without row events.
+    /// The reason for the job, if the connector started it because the table changed without row
+    /// events.
     pub(crate) reason: Option<String>,
     /// The id of the request, if an operator asked for it.
     pub(crate) request: Option<String>,

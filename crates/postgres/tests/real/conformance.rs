@@ -15,7 +15,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 highwater_conformance::suite!(Postgres);
 
-/// Emptied databases. Creating one costs more than a scenario does.
+/// A pool of emptied databases for reuse. Creating a database costs more than running a scenario.
 static UNUSED: Mutex<Vec<Postgres>> = Mutex::new(Vec::new());
 
 struct Postgres {

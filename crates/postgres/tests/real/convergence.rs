@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::rig::Rig;
 
-/// Tables whose names start with `x` are never captured.
+/// The test schema. Tables whose names start with `x` are never captured.
 const SCHEMA: &str = "
     create type mood as enum ('a', 'b');
     create table a(id int primary key, v int, big text, mood mood default 'a');

@@ -9,7 +9,8 @@ const STORED: &str =
     "create table t(id int primary key, a int, g int generated always as (a * 2) stored);
                       alter table t replica identity full; insert into t values (1, 1)";
 
-/// Returns `None` where PostgreSQL 18 is not installed; `make test` reports that.
+/// Returns a rig on PostgreSQL 18, or `None` if that version is not installed; `make test` reports
+/// that.
 async fn rig(schema: &str) -> Option<Rig> {
     Some(Rig::on(PostgresServer::shared_18()?, schema).await)
 }

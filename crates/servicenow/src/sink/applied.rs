@@ -15,7 +15,7 @@ const SHORTEST_COLUMN: usize = 40;
 /// Journal columns of `task`, for sinks that do not read the dictionary.
 const JOURNALS: [&str; 3] = ["comments", "work_notes", "comments_and_work_notes"];
 
-/// The evidence in a response about one column.
+/// The effect of a write on one column, as far as the response shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
     Applied,
@@ -67,7 +67,8 @@ fn is_same_text(sent: &str, shown: &str) -> bool {
     letters(sent) == letters(shown) || (shown.is_empty() && sent == "NULL")
 }
 
-/// Returns true if a column's type can explain the difference.
+/// Returns true if the sent and the returned value differ only by a column type's formatting, such
+/// as rounding or phone number punctuation.
 fn is_equivalent(sent: &str, shown: &str) -> bool {
     if currency(sent).zip(currency(shown)).is_some_and(|(one, other)| one != other) {
         return false;

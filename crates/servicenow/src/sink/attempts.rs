@@ -115,8 +115,8 @@ impl<'a> Attempts<'a> {
         sleep(time).await;
     }
 
-    /// Waits before a retry. A request that the instance has ended needs only the backoff, and any
-    /// other must settle.
+    /// Waits before a retry. If the instance has ended the request, waits only for the backoff.
+    /// Otherwise waits until the request can no longer be running.
     pub(super) async fn pause_or_settle(&mut self, fault: &Fault) {
         match fault {
             Fault::Failed(_) => self.pause(fault).await,

@@ -23,7 +23,8 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Columns(Mutex<HashMap<String, (Instant, Arc<Definition>)>>);
 
 impl Columns {
-    /// Returns the definition of a write's table. It is read again sooner if it lacks a field.
+    /// Returns the definition of a write's table, from the cache if possible. A cached definition
+    /// expires sooner if it lacks one of the write's columns.
     pub(super) async fn of(
         &self,
         client: &Client,

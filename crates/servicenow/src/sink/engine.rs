@@ -38,7 +38,8 @@ pub(super) struct State {
     pub(super) lanes: Lanes,
     /// The running jobs, by job number.
     pub(super) at_work: BTreeMap<u64, Work>,
-    /// Reports that are not in the log yet. No offset advances until they are.
+    /// Receipts for reports that are not in the log yet. No offset advances until those reports are
+    /// stored.
     pub(super) receipts: Vec<Receipt>,
     /// The error that ends the task.
     pub(super) failure: Option<ConnectorError>,
@@ -73,7 +74,8 @@ pub(super) struct Wait {
     pub(super) why: String,
     /// Whether the `snow.retry.*` limits are exhausted.
     pub(super) is_exhausted: bool,
-    /// The end of a wait that no failure has caused.
+    /// The end of a planned wait, such as for an earlier run's writes. `None` for a wait after a
+    /// failure.
     pub(super) held_until: Option<Instant>,
 }
 

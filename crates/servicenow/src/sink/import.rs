@@ -39,7 +39,8 @@ pub(super) fn call(write: &Write) -> Call {
     Call::new(Method::POST, &format!("import/{}", write.table)).sending(json!(write.body))
 }
 
-/// Parses the results. Without any, it is unknown whether the row was transformed.
+/// Parses the transform results of an import response. Fails if there are none, because it is then
+/// unknown whether the row was transformed.
 pub(super) fn results(answer: &Answer) -> Result<Vec<Transformed>, Fault> {
     Some(answer.parse::<Vec<_>>()?).filter(|results| !results.is_empty()).ok_or_else(misshapen)
 }

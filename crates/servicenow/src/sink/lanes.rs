@@ -13,11 +13,12 @@ use super::write::{Operation, Write};
 use crate::error::change_offsets;
 
 /// Maximum number of queued records. It is large because records arrive partition by partition,
-/// while lanes run in parallel.
+/// while the lanes (ordered queues of records) are written in parallel.
 pub(super) const MOST_RECORDS: usize = 10_000;
 pub(super) const MOST_BYTES: usize = 32 << 20;
 
-/// A lane's identity: a partition, and a key that distinguishes the lanes within it.
+/// The identity of a lane, a queue whose records are written in order, one at a time. It consists
+/// of a partition and a key that distinguishes the partition's lanes.
 type Lane = (TopicPartition, Bytes);
 
 /// The time at which a partition was assigned to this task.
@@ -38,8 +39,8 @@ pub(super) struct Job {
     pub(super) write: Result<Write, String>,
     pub(super) opened: Opened,
     lane: Lane,
-    /// Whether the job may run ahead of earlier records. A record written ahead of one that hangs
-    /// or fails is redelivered, even after a clean stop.
+    /// Whether the job may start before earlier records of its partition are complete. If such an
+    /// earlier record hangs or fails, this job's record is redelivered, even after a clean stop.
     may_overtake: bool,
 }
 
@@ -89,7 +90,8 @@ struct Partition {
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The queued jobs of each lane. The first job of a lane is ready, running or failed.
+    /// The queued jobs of each lane, a queue that is written in order. The first job of a lane is
+    /// ready, running or failed.
     lanes: BTreeMap<Lane, VecDeque<Arc<Job>>>,
     ready: BTreeMap<u64, Arc<Job>>,
     accepted: u64,
@@ -151,8 +153,8 @@ impl Lanes {
         is_open && (job.may_overtake || partition.incomplete.first() == Some(&job.number))
     }
 
-    /// Completes a job and makes its lane's next job ready. Does nothing if the partition was
-    /// closed meanwhile.
+    /// Completes a job and makes the next job in the same ordered queue (lane) ready. Does nothing
+    /// if the partition was closed meanwhile.
     pub(super) fn complete(&mut self, job: &Job) {
         let Some(lane) = self.lanes.get_mut(&job.lane) else { return };
         if lane.pop_front_if(|first| first.number == job.number).is_none() {
@@ -168,7 +170,7 @@ impl Lanes {
         }
     }
 
-    /// Returns true if a later record in the job's lane deletes the same row.
+    /// Returns true if a later record in the job's ordered queue (lane) deletes the same row.
     pub(super) fn is_doomed(&self, job: &Job, write: &Write) -> bool {
         let later = self.lanes.get(&job.lane).into_iter().flatten().flat_map(|later| &later.write);
         later

@@ -24,7 +24,8 @@ impl From<Answer> for Written {
     }
 }
 
-/// Treats an error response as a success, because the table is already in the intended state.
+/// Converts an error response into a successful write, for cases where the table is already in the
+/// intended state.
 impl From<Refusal> for Written {
     fn from(Refusal { status, request_id, .. }: Refusal) -> Self {
         Self { status, request_id, ..Self::default() }
@@ -57,7 +58,7 @@ pub(super) enum Rejection {
     Record(String),
     Refused(Refusal),
     Ambiguous(String),
-    /// The response reports success, but shows other values.
+    /// The response reports success, but its values differ from those that were sent.
     Unapplied(String),
 }
 

@@ -27,7 +27,8 @@ pub(super) struct Operations {
     /// Name of the header; empty if no header is read.
     pub(super) header: String,
     pub(super) is_header_required: bool,
-    /// Whether the header also counts on another sink's reports, where it describes a past write.
+    /// Whether the operation header is also obeyed on another sink's report records, where it
+    /// describes a past write.
     pub(super) obeys_reports: bool,
     /// The operation of a record without the header; `None` infers it from key and value.
     pub(super) fixed: Option<Operation>,

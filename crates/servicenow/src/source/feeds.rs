@@ -67,8 +67,8 @@ impl Feeds {
         Self { client, table, queue: readers.into_iter().map(scheduled).collect() }
     }
 
-    /// Reads until an error. The first event shows that the table's probe has passed. A page is
-    /// requested once there is room for it.
+    /// Sends events until a read fails or the receiver is dropped. The first event shows that the
+    /// table's probe has passed. The next page is requested only once the channel has room.
     pub(super) async fn run(mut self, events: mpsc::Sender<Result<Event, Error>>) {
         while let Ok(room) = events.reserve().await {
             let event = self.next().await;

@@ -9,7 +9,7 @@ use highwater_connector::{
 use super::table::Table;
 use crate::clock::Second;
 
-/// Returns the offset that a target asks for.
+/// Returns the offset to store for a move to `target`, or `None` if the offset is to be deleted.
 pub(super) fn wanted(
     current: Option<&SourceOffset>,
     target: &MoveTarget,
@@ -34,7 +34,8 @@ pub(super) fn wanted(
     Ok(Some(offset))
 }
 
-/// Orders two offsets. One that is ahead in rows or in deletes is the greater.
+/// Compares two offsets. An offset that is ahead in either rows or deletes is the greater. Returns
+/// `None` if their fingerprints differ.
 pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     fn cursor<'a>(offset: &'a SourceOffset, prefix: &str) -> Option<(&'a str, bool, &'a str)> {
         let id = offset.text(&format!("{prefix}sys_id")).unwrap_or_default();
@@ -45,8 +46,8 @@ pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.text("fingerprint") == right.text("fingerprint")).then_some(order)
 }
 
-/// Describes an accepted move. The instance keeps only the current version of a row, so the log does
-/// not say what a rewind delivers.
+/// Builds the plan for an accepted offset move. The instance keeps only the current version of a
+/// row, so the log cannot show what a rewind will deliver.
 pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool) -> MovePlan {
     let (name, overlap) = (&table.name, table.overlap);
     let time = offset.as_ref().and_then(|it| it.text("timestamp"));

@@ -34,7 +34,8 @@ const VERSION: &str = "1";
 /// The offset version for state that an earlier release would silently drop (rule P9).
 const EXTENDED_VERSION: &str = "2";
 
-/// Whether a table has caught up. The table is read in the same way in both phases.
+/// The phase of a table: still backfilling, or caught up. The table is read in the same way in both
+/// phases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Phase {
     #[default]

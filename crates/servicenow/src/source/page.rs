@@ -68,8 +68,8 @@ pub(super) async fn fetch(
     place(texts, table, window, evidence).await.map_err(Fault::Fatal)
 }
 
-/// Sends a list request. With the query to count, the answer has a count even if a gateway removes
-/// the header.
+/// Sends a list request. If a gateway removed the count header and `counted` is given, counts that
+/// query's rows with a separate request.
 async fn list(
     client: &Client,
     table: &Table,

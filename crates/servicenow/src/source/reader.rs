@@ -22,9 +22,9 @@ use crate::counters::{self, Counters};
 use crate::error::Error;
 use crate::query::is_literal;
 
-/// Time for which a table's validation stays valid. When daylight saving time moves a zone off UTC,
-/// windows skip an hour. The first row after that gap is an hour later, so it always triggers a new
-/// validation.
+/// Time after which a table's time zone and query terms are validated again. If daylight saving
+/// time moves the instance off UTC, query windows skip an hour. This time is shorter than that, so
+/// the first row after the gap always triggers a new validation.
 const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
 /// Number of successful pages after which a reduced page limit is doubled.
@@ -53,10 +53,11 @@ pub(crate) struct Reader {
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
-    /// The verdict on the previous page.
+    /// The result of evaluating the previous page.
     verdict: PageOutcome,
     ask: PageRequest,
-    /// Whether this sweep requests a count only when a page is inconclusive without one.
+    /// Whether the current pass over the table requests a row count only when a page is
+    /// inconclusive without one.
     spares_counts: bool,
     good_pages: u32,
     dedup: Dedup,
@@ -65,7 +66,7 @@ pub(crate) struct Reader {
     probed_in_vain: Option<Instant>,
     /// Listed columns that no row has had yet.
     unseen_columns: Vec<String>,
-    /// Hidden rows up to this horizon are already counted.
+    /// The last second up to which hidden rows have already been counted.
     counted_until: Option<Second>,
     /// The last page that was checked for hidden rows, which an idle table repeats at every poll.
     last_checked: Option<(RowBoundary, usize, Option<usize>)>,
@@ -97,7 +98,8 @@ impl Reader {
         }
     }
 
-    /// Probes the table, begins the first sweep and returns its horizon.
+    /// Probes the table and begins the first pass over it. Returns the horizon: the last second
+    /// that the pass will read.
     pub(crate) async fn open(&mut self) -> Result<Second, Error> {
         self.probe().await?;
         self.begin_sweep()?;
@@ -147,7 +149,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Ends a sweep that has reached its horizon. Returns the pause before the next one.
+    /// Ends a pass over the table that has reached its last second. Returns the pause before the
+    /// next pass.
     pub(super) fn end_sweep(&mut self) -> Result<Duration, Error> {
         let settled = self.anchor.min(Some(self.horizon.minus(self.table.overlap)));
         if let Some(second) = settled.filter(|second| *second >= self.settled.second()) {
@@ -164,7 +167,7 @@ impl Reader {
         Ok(if has_caught_up { self.table.interval } else { Duration::ZERO })
     }
 
-    /// Begins the next sweep. Returns false if no further second has ended yet.
+    /// Begins the next pass over the table. Returns false if no further second has ended yet.
     pub(super) async fn sweep_again(&mut self) -> Result<bool, Error> {
         if self.horizon_now()? == self.horizon {
             return Ok(false);
@@ -175,7 +178,8 @@ impl Reader {
         self.begin_sweep().map(|()| true)
     }
 
-    /// Returns the next page's rows that have not been seen before, or `None` at the horizon.
+    /// Returns the next page's rows that have not been seen before, or `None` at the end of the
+    /// current pass over the table.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
@@ -225,8 +229,9 @@ impl Reader {
         Ok(())
     }
 
-    /// Counts the hidden rows between `from` and the sweep's new position. A short page alone is no
-    /// proof, because the instance may cap pages and rows change between its count and its page.
+    /// Counts the rows that access rules hid between `from` and the new read position. A short page
+    /// alone is no proof, because the instance may cap pages and rows change between its count and
+    /// its page.
     async fn count_hidden(&mut self, from: RowBoundary, evidence: &Evidence) -> usize {
         let (&Evidence { limit, rows, count, .. }, to) = (evidence, self.sweep.from.clone());
         let expected = count.map_or(limit, |count| count.min(limit));
@@ -243,7 +248,8 @@ impl Reader {
         page::hidden_rows(&self.client, &self.table, &terms, limit).await.unwrap_or(unconfirmed)
     }
 
-    /// Updates the omissions, and logs each kind once.
+    /// Updates the record of rows and columns that could not be delivered, and logs each kind of
+    /// omission once.
     fn note(&self, update: impl FnOnce(&mut Omissions)) {
         self.standing.send_modify(|ReadStatus { omissions, .. }| {
             let before = omissions.findings(&self.table);

@@ -10,19 +10,19 @@ use super::window::{RowBoundary, Window};
 use crate::clock::Second;
 use crate::error::Error;
 
-/// Number of rows that the instance is trusted to have scanned for a page that shows none. It may
-/// silently cap a larger limit.
+/// Maximum number of rows that the instance is trusted to have scanned when it returns an empty
+/// page. The instance may silently cap a larger page limit.
 const TRUSTED_PAGE: usize = 1_000;
 
 /// Maximum page size for a window that cannot be split. This is the API's default limit.
 const LONGEST_PAGE: usize = 10_000;
 
-/// Number of empty windows after which a narrowed width is doubled. `FILLED_WINDOWS` applies to
-/// windows with rows.
+/// Number of empty query windows after which a reduced window width is doubled. `FILLED_WINDOWS`
+/// applies to windows with rows.
 const EMPTY_WINDOWS: u32 = 2;
 const FILLED_WINDOWS: u32 = 16;
 
-/// The facts that a page reveals about its window.
+/// The information that a page gives about the range of rows (window) that was queried.
 #[derive(Clone, Debug)]
 pub(super) struct Evidence {
     pub(super) limit: usize,
@@ -50,7 +50,8 @@ pub(super) enum PageOutcome {
 pub(super) struct Sweep {
     /// The position before which everything has been read.
     pub(super) from: RowBoundary,
-    /// A stack of window ends: the horizon, then the ends of split windows, with the nearest last.
+    /// A stack of the upper bounds of the ranges still to read: the end of the whole pass, then the
+    /// ends of split windows, with the nearest last.
     ends: Vec<RowBoundary>,
     /// The trusted page size: [`TRUSTED_PAGE`], or the largest page returned if that is larger.
     trusted: usize,
@@ -72,7 +73,7 @@ impl Sweep {
         }
     }
 
-    /// Returns the next window to request, or `None` at the horizon.
+    /// Returns the next range of rows to request, or `None` once the pass has reached its end.
     pub(super) fn window(&self) -> Option<Window> {
         let end = self.ends.last()?;
         let last = self.width.map(|width| self.from.next_second().plus(width - 1));

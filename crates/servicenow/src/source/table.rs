@@ -62,7 +62,8 @@ pub(crate) struct Table {
     category: String,
     pub(crate) batch_size: usize,
     pub(crate) interval: Duration,
-    /// The overlap in seconds. `lag`, the safety lag, is also in seconds.
+    /// Seconds before the last read position that are read again, to catch late rows. `lag`, the
+    /// safety lag, is also in seconds.
     pub(crate) overlap: i64,
     pub(crate) lag: i64,
     pub(crate) dedup_bound: usize,
@@ -186,7 +187,8 @@ impl Table {
         self.fingerprint == other.fingerprint && self.time_column == other.time_column
     }
 
-    /// Returns the part of `sys_audit_delete` that concerns this table, if deletes are emitted.
+    /// Returns the settings for reading this table's deletes from `sys_audit_delete`, or `None` if
+    /// deletes are not emitted.
     pub(super) fn audit(&self) -> Option<Self> {
         self.deleted_classes.first()?;
         let query = format!("tablenameIN{}", self.deleted_classes.join(","));
@@ -201,7 +203,8 @@ impl Table {
         })
     }
 
-    /// Returns the rows that a snapshot reads. Without an overlap, it resumes at its last row.
+    /// Returns the table settings with which a snapshot reads `range`. They have no overlap, so a
+    /// snapshot resumes right after its last row.
     pub(super) fn snapshot(&self, range: &Range) -> Result<Self, Problem> {
         let condition =
             BaseQuery::parse(&range.condition).map_err(|why| Problem::new("--where", why))?;
@@ -215,7 +218,7 @@ impl Table {
         })
     }
 
-    /// Returns the same rows with only their timestamps and IDs.
+    /// Returns a copy of these settings that reads only the timestamp and ID columns.
     pub(crate) fn cursors_only(&self) -> Self {
         let columns = vec![self.time_column.clone(), self.id_column.clone()];
         Self { columns, cells: Cells::Stored, ..self.clone() }

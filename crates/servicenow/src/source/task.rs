@@ -52,11 +52,12 @@ struct Run {
     counters: Counters,
     store: Arc<dyn TaskStore>,
     records: Records,
-    /// The task that runs the feeds. Dropping it aborts them.
+    /// The task that reads the table's changes, deletes and snapshot. Dropping the set aborts the
+    /// task.
     feeds: JoinSet<()>,
     /// The progress of the table's changes.
     standing: watch::Receiver<ReadStatus>,
-    /// The table and progress of each feed.
+    /// The table settings and read status of each feed: changes, deletes or snapshot.
     readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
     config_warnings: Vec<Finding>,
     events: mpsc::Receiver<Result<Event, Error>>,
@@ -78,7 +79,8 @@ impl TableTask {
     }
 }
 
-/// Creates a reader for each feed, the one for changes first.
+/// Creates a reader for the table's changes, followed by readers for its deletes and its active
+/// snapshot, if any.
 fn readers(
     client: &Arc<Client>,
     table: &Table,
@@ -117,7 +119,8 @@ impl Run {
         Ok(())
     }
 
-    /// Keeps the counts of hidden rows in the offset, because a restart does not bring the rows back.
+    /// Copies the counts of rows hidden by access rules into the offset, because a restart does not
+    /// read those rows again.
     fn count_hidden(&mut self) {
         let Offset { cursor, hidden_rows, snapshot, .. } = &mut self.emitted;
         for (feed, _, standing) in &self.readers {
@@ -184,7 +187,8 @@ impl Run {
         Ok(items)
     }
 
-    /// Returns each feed's table and omissions. The table's own entry has all of its hidden rows.
+    /// Returns each reader's table with the rows and columns that it could not deliver. The entry
+    /// for changes counts all of the table's hidden rows, including a snapshot's.
     fn omissions(&self) -> impl Iterator<Item = (&Table, Omissions)> {
         self.readers.iter().map(|(feed, table, standing)| {
             let own = standing.borrow().omissions.clone();

@@ -52,8 +52,8 @@ impl TableValidator<'_> {
         }
     }
 
-    /// Runs [`Self::vet`] with a witness from `sample`, or from a much larger sample if all those
-    /// rows are hidden.
+    /// Runs [`Self::vet`] on a known row (the witness) from `sample`, or from a much larger sample
+    /// if all those rows are hidden.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
@@ -67,8 +67,8 @@ impl TableValidator<'_> {
         }
     }
 
-    /// Tests the time zone and the query terms. Returns false if the witness changed meanwhile,
-    /// which makes the test inconclusive.
+    /// Tests the time zone and the query terms against the known row `witness`. Returns false if
+    /// that row changed meanwhile, which makes the test inconclusive.
     pub(super) async fn vet(self, witness: &Cursor) -> Result<bool, Error> {
         let objection = self.objection(witness).await?;
         let is_unchanged = self.finds(witness, "").await?;
@@ -121,7 +121,7 @@ impl TableValidator<'_> {
         Ok(15 * low)
     }
 
-    /// Returns true if the witness matches these terms and is unchanged.
+    /// Returns true if the known row `witness` matches these query terms and is unchanged.
     async fn finds(self, witness: &Cursor, terms: &str) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let joint = if terms.is_empty() { "" } else { "^" };

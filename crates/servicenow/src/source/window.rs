@@ -67,7 +67,7 @@ impl RowBoundary {
     }
 }
 
-/// The rows between two cuts.
+/// The range of rows between two boundaries in the sort order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Window {
     pub(super) from: RowBoundary,

@@ -133,7 +133,8 @@ impl Source {
         }
     }
 
-    /// Returns the stored offsets as the offsets API lists them.
+    /// Returns the tables' snapshot state, built from the stored offsets as the offsets API lists
+    /// them.
     pub(crate) fn snapshots(&self) -> Snapshots {
         let entry = |(partition, log): (&String, &Arc<Log>)| {
             let partition: serde_json::Value = serde_json::from_str(partition).unwrap();

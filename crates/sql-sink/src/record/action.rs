@@ -9,9 +9,10 @@ use super::{Action, Cell, Event, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 
-/// Removes the placeholders and fillers that `hw.states` announces.
+/// Marks as missing the column values that the `hw.states` header lists as unchanged or
+/// unavailable. The record holds only a placeholder or filler for such a value.
 ///
-/// The header lists a column once for each image that lacks it, without naming the image.
+/// The header lists a column once for each row image that lacks it, without naming the image.
 pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
     let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
     let is_placeholder = |cell: &Cell| cell.text().is_some_and(|it| it == placeholder || it == hex);

@@ -14,11 +14,12 @@ use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, SqlType};
 
-/// The maximum number of shapes that are cached for one topic. Records without a schema can have
-/// any number of shapes.
+/// Maximum number of table shapes (column layouts) cached for one topic. Records without a schema
+/// can have any number of shapes.
 const MAX_SHAPES: usize = 2_000;
 
-/// The schemas of Debezium's records that are not about rows.
+/// Parts of the schema names that identify Debezium records without row data, such as heartbeats
+/// and schema changes.
 const SIDE_RECORDS: [&str; 5] = [
     "SchemaChangeValue",
     ".Heartbeat",
@@ -83,7 +84,7 @@ struct Known {
     shape: Arc<Shape>,
 }
 
-/// Caches the shapes of each topic.
+/// A reader of Kafka Connect records. It caches each topic's table shapes (column layouts).
 #[derive(Default)]
 pub(super) struct ConnectReader {
     shapes: HashMap<Arc<str>, Vec<Known>>,

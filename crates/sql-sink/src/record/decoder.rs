@@ -17,7 +17,7 @@ use super::{Change, Event};
 use crate::error::{Result, unreadable};
 use crate::settings::{Settings, WriteMode};
 
-/// A record's effect.
+/// A decoded record: the change to apply to the target, if any.
 #[derive(Default)]
 pub(crate) struct Decoded {
     pub(crate) change: Option<Change>,
@@ -137,7 +137,8 @@ pub(crate) fn key_change(record: &SinkRecord, hw: Option<&Hw>) -> Option<String>
     }
 }
 
-/// Returns a tombstone with the columns of its JSON key as text.
+/// Returns a copy of a tombstone whose raw JSON key is parsed into a map from column names to text
+/// values.
 fn with_key(record: &SinkRecord) -> SinkRecord {
     let image = record.original.key.as_deref().and_then(key_columns).and_then(Image::parse);
     let column = |(name, json): (Cow<'_, str>, &str)| {

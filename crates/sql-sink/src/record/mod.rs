@@ -84,7 +84,7 @@ pub(crate) struct Change {
     pub(crate) is_partial: bool,
 }
 
-/// A record's content, before the write mode applies.
+/// A decoded change event, before `write.mode` turns it into an action on the target table.
 struct Event {
     shape: Arc<Shape>,
     operation: highwater_cdc::decode::Operation,

@@ -3,7 +3,8 @@
 use super::TableName;
 use crate::types::{Engine, Origin};
 
-/// The facts of an envelope's `source`, for a source whose engine can also be a target.
+/// The table and log position that a record came from, read from the envelope's `source`. Only for
+/// sources whose engine can also be a target (PostgreSQL and MySQL).
 #[derive(Clone, Debug)]
 pub(crate) struct Provenance {
     pub(crate) engine: Engine,

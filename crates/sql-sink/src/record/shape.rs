@@ -23,7 +23,8 @@ const HISTORY: [(&str, SqlType); 6] = [
     ("__unchanged", SqlType::Text(None)),
 ];
 
-/// The key of `primary.key.mode=kafka`, with Debezium's names.
+/// The key columns for `primary.key.mode=kafka`: the record's topic, partition and offset, under
+/// Debezium's column names.
 pub(super) const COORDINATES: [(&str, SqlType); 3] = [
     ("__connect_topic", SqlType::Text(Some(249))),
     ("__connect_partition", SqlType::Integer(32)),
@@ -37,7 +38,7 @@ pub(crate) struct ShapeColumn {
     pub(crate) column_type: ColumnType,
 }
 
-/// One version of a table, as the target should have it.
+/// The columns and key that the target table should have for one version of a source table.
 #[derive(Debug)]
 pub(crate) struct Shape {
     /// An ID that distinguishes this shape from all others in the process.
@@ -62,12 +63,13 @@ pub(crate) struct Shape {
     by_field: HashMap<String, Option<usize>>,
 }
 
-/// The fields of a kind of record.
+/// A record's source table, fields and key, from which a `Shape` is built.
 pub(super) struct Fields {
     pub(super) source: SourceNames,
     pub(super) provenance: Option<Provenance>,
     pub(super) columns: Vec<(String, ColumnType)>,
-    /// The fields of the origin that `primary.key.mode` selects.
+    /// The names of the key fields, taken from the part of the record that `primary.key.mode`
+    /// selects.
     pub(super) key: Vec<String>,
     pub(super) is_complete: bool,
 }

@@ -23,8 +23,8 @@ use crate::types::{ColumnType, Origin, SqlType};
 /// The key field of an Oracle table that has no key.
 const ROW_ID: &str = "ROWID";
 
-/// Returns true for an envelope whose values are the source's text. Under Debezium's value modes
-/// the envelope ends with `ts_ns`.
+/// Returns true if `value` is a change envelope whose column values are in the source database's
+/// text form. An envelope with Debezium's value formats is recognized by its final `ts_ns`.
 pub(super) fn has_source_text(value: &[u8]) -> bool {
     let tail = &value[value.len().saturating_sub(32)..];
     value.starts_with(br#"{"before":"#) && memmem::find(tail, br#""ts_ns":"#).is_none()
@@ -37,7 +37,7 @@ pub(super) fn is_table_event(value: &[u8]) -> bool {
         && memmem::find(value, br#"{"before":null,"after":null,"source":"#).is_some()
 }
 
-/// Removes the wrapper of `schemas.enable=true`.
+/// Returns a JSON value without the `schema`/`payload` wrapper that `schemas.enable=true` adds.
 pub(super) fn payload(value: &[u8]) -> &[u8] {
     let wrapped = value.starts_with(br#"{"schema":"#).then(|| key_columns(value)).flatten();
     wrapped.map_or(value, |payload| payload.get().as_bytes())
@@ -47,7 +47,8 @@ pub(super) fn payload(value: &[u8]) -> &[u8] {
 /// whether they contain rows.
 type ShapeKey = (Arc<str>, String, Option<u32>, bool, bool);
 
-/// Caches the descriptions of schema topics, and the shapes that follow from them.
+/// A reader of Highwater's own envelopes. It caches the table descriptions from schema topics, and
+/// the target table shapes derived from them.
 #[derive(Default)]
 pub(super) struct TrailReader {
     descriptions: HashMap<String, HashMap<TableKey, TableDescription>>,

@@ -10,7 +10,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use super::Binding;
 use crate::record::{Action, Cell, Row, TableName};
 
-/// Number of a table's existing steps that a change tries to join before it starts a new step.
+/// Number of a table's existing steps (groups of changes that share a statement) that a change
+/// tries to join before it starts a new one.
 const CANDIDATES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +42,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Returns whether it can remove or change a value to which a foreign key may refer.
+    /// Returns true if the step can remove or change a value to which a foreign key may refer.
     pub(crate) fn may_cascade(&self) -> bool {
         match self.verb {
             Verb::Insert => false,
@@ -58,8 +59,9 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the quoted columns that the old row lacks. If the rows that match it differ in
-    /// these, the change cannot tell them apart, and applies to none.
+    /// Returns the quoted names of the columns that the change's old row lacks. If several target
+    /// rows match the old row but differ in these columns, the change is ambiguous and applies to
+    /// none.
     pub(super) fn unmatched(&self) -> Vec<&str> {
         let matched = self.matched();
         let lacking = (0..self.binding.shape.columns.len()).filter(|at| !matched.contains(at));
@@ -104,7 +106,7 @@ fn verb_and_rows<'a>(binding: &Binding, action: &'a Action) -> Option<(Verb, &'a
 #[derive(Default)]
 struct TableOrder {
     shape: Option<u64>,
-    /// The steps of the current shape, ascending.
+    /// The indexes of the steps that use the table's current column layout, in ascending order.
     steps: Vec<usize>,
     /// The last step that wrote each key, by the key's hash. A collision only adds an unnecessary
     /// ordering constraint.

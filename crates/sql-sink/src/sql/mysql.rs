@@ -51,7 +51,8 @@ fn assignments(step: &Step<'_>, row: &Row) -> String {
     })
 }
 
-/// Returns statements that have one item for each new row between `head` and `tail`.
+/// Builds multi-row statements: `head`, one `item` per new row joined by `separator`, then `tail`.
+/// Starts another statement at the size limit.
 fn listing<'a>(
     step: &Step<'_>,
     [head, separator, tail]: [&str; 3],

@@ -34,7 +34,8 @@ fn value(step: &Step<'_>, side: char, at: usize) -> String {
     format!("s.{side}{at}::{}", step.binding.column(at).map_or("text", |column| &column.detail))
 }
 
-/// Returns the condition that the row `alias` has the old or the new key.
+/// Returns a SQL condition that is true if the row `alias` has the change's old key (`side` is `o`)
+/// or new key (`n`).
 fn has_key(step: &Step<'_>, alias: char, side: char) -> String {
     let equal =
         |at: &usize| format!("{alias}.{} = {}", step.binding.quoted(*at), value(step, side, *at));

@@ -10,15 +10,17 @@ use super::{Binding, join};
 use crate::record::DELETED;
 use crate::types::Engine;
 
-/// The table of hashes.
+/// Name of the table that holds the key hashes of the rows that a running snapshot has not yet
+/// delivered.
 pub(crate) const SNAPSHOT_KEYS: &str = "highwater_snapshot_keys";
 
-/// The SQL for one table's hashes. Statements refer to the table by the alias `t`.
+/// SQL fragments that track, by key hash, the rows of one table that a running snapshot has not yet
+/// delivered. Statements refer to the table by the alias `t`.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotKeys {
     connector_id: i64,
     pub(crate) table_id: i64,
-    /// The hash of the key of `t`.
+    /// The SQL expression that hashes the key of a row of the table aliased `t`.
     pub(super) hash: String,
     table: String,
 }
@@ -48,7 +50,8 @@ impl SnapshotKeys {
         Some(Self { connector_id: id(connector), table_id, hash, table: binding.rows.clone() })
     }
 
-    /// Returns the condition that joins the hashes, called `k`, with `t`.
+    /// Returns the SQL condition that joins the key hash table (alias `k`) with the target table
+    /// (alias `t`).
     pub(super) fn joined(&self) -> String {
         format!("k.table_id = {} AND k.key_hash = {}", self.table_id, self.hash)
     }

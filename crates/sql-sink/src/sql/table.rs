@@ -60,7 +60,7 @@ impl Table {
     }
 }
 
-/// A shape whose columns were found in a table.
+/// The mapping from a record's columns (its `Shape`) to the columns of an existing target table.
 #[derive(Debug)]
 pub(crate) struct Binding {
     pub(crate) shape: Arc<Shape>,
@@ -73,7 +73,8 @@ pub(crate) struct Binding {
     /// The target column and its quoted name for each of the shape's columns. `None` for a column
     /// that is not written.
     columns: Vec<Option<(String, Column)>>,
-    /// The limit of each column that a value of the source's type can exceed.
+    /// For each column, the limit of the target type that a source value could exceed, if there is
+    /// one.
     limits: Vec<Option<Limit>>,
     /// Whether a unique index covers exactly the key.
     pub(crate) has_unique_key: bool,
@@ -166,7 +167,8 @@ impl Binding {
         self.columns[at].as_ref().map(|(_, column)| column)
     }
 
-    /// Returns whether changes of different keys are independent. A collation can make two texts one key.
+    /// Returns true if changes to rows with different keys can be reordered. Text keys never
+    /// qualify, because a collation can treat two different strings as one key.
     pub(super) fn has_independent_rows(&self) -> bool {
         let is_exact = |at: &usize| {
             let kind = self.column(*at).map(|column| column.kind);

@@ -14,7 +14,8 @@ use crate::types::Engine;
 const OFFSETS: &str = "highwater_offsets";
 pub(super) const TABLES: &str = "highwater_tables";
 
-/// The columns of the sink's tables. `{text}` is the collation and `{hash}` a type for 32 bytes.
+/// The name and column definitions of each of the sink's bookkeeping tables. `{text}` stands for
+/// the collation, and `{hash}` for a type that holds 32 bytes.
 const OWN_TABLES: [(&str, &str); 3] = [
     (
         OFFSETS,
@@ -195,8 +196,8 @@ impl Target {
         if is_stored { Ok(()) } else { Err(fenced(partition)) }
     }
 
-    /// Applies an operator's offset change to the checkpoints. Moving back clears the lane marks,
-    /// so that the records are applied again.
+    /// Applies an operator's offset change to the checkpoints. Moving back clears the
+    /// duplicate-suppression state (`lane_marks`), so that the records are applied again.
     pub(crate) async fn move_checkpoints(
         &mut self,
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
@@ -239,7 +240,8 @@ impl Target {
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }
 
-    /// Invalidates all running snapshots, so that they neither delete rows nor clear a defect.
+    /// Invalidates all running snapshots, so that they neither delete rows nor mark a table as
+    /// matching its source again.
     pub(crate) async fn void_snapshots(&mut self) -> Result<()> {
         self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
         self.note_skipped_records().await

@@ -84,8 +84,9 @@ const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT curren
 const ENABLED: &str =
     "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
 
-/// The rows that this transaction has changed in each table. The cleaned tables have an empty name.
-/// TRUNCATE and writes to a foreign table are not counted, so their locks stand in for them.
+/// A query for the number of rows that this transaction has changed in each table. The tables being
+/// cleaned up have an empty name. TRUNCATE and writes to a foreign table are not counted, so their
+/// locks stand in for them.
 const CHANGED_ROWS: &str =
     "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
             ELSE coalesce(pg_partition_root(relid), relid::regclass)::text END,
@@ -107,7 +108,8 @@ const WRITES: &str =
 const UNDO: &str = "ROLLBACK TO SAVEPOINT cleanup";
 
 impl Target {
-    /// Runs a clean-up, and returns the number of rows that it removed.
+    /// Removes rows that the source did not delete itself, without changing any other table.
+    /// Returns the number of rows removed.
     pub(crate) async fn clean_up(
         &mut self,
         settings: &Settings,

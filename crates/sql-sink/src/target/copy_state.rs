@@ -13,7 +13,8 @@ use crate::error::Result;
 use crate::record::Shape;
 use crate::sql::literal;
 
-/// The reason that a copy differs. A later variant outranks an earlier one.
+/// The reason that a target table differs from its source table. A later variant outranks an
+/// earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Defect {
@@ -23,7 +24,7 @@ pub(crate) enum Defect {
     Dropped,
 }
 
-/// The defect of each table that has one.
+/// The target tables that differ from their source, each with the reason.
 pub(crate) type Defects = BTreeMap<String, Defect>;
 
 /// The state of a running snapshot from which the table has received every row so far.
@@ -99,7 +100,8 @@ impl CopyState {
     }
 }
 
-/// Returns the statement with which an operator ends the warning about a table.
+/// Returns the SQL statement that an operator can run to clear the warning that a table differs
+/// from its source.
 pub(crate) fn dismissal(table: &str) -> String {
     format!("DELETE FROM {TABLES} WHERE target_table = {}", row_name(table))
 }
@@ -109,7 +111,8 @@ fn row_name(table: &str) -> String {
 }
 
 impl Target {
-    /// Returns this connector's states that meet a condition, by table.
+    /// Reads this connector's stored copy states (whether each table matches its source) that
+    /// satisfy a SQL condition, by table.
     async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
         let sql = format!(
             "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' AND {condition}",
@@ -132,7 +135,7 @@ impl Target {
         Ok(states.into_iter().filter_map(|(table, state)| Some((table, state.defect?))).collect())
     }
 
-    /// Stores the effect of an event, in the open transaction if there is one.
+    /// Updates a table's stored copy state for an event, in the open transaction if there is one.
     pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
         let old = self.copy_state(shape).await?;
         let new = old.clone().after(event);

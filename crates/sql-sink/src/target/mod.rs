@@ -37,7 +37,8 @@ pub(crate) struct Target {
     /// The name of this connection in the checkpoints that it owns, so that a successor can
     /// terminate the connection.
     owner: String,
-    /// Whether a table's defect has changed since the writer last reported the defects.
+    /// True if a table's reason for differing from its source has changed since the writer last
+    /// reported those reasons.
     pub(crate) has_new_defects: bool,
 }
 

@@ -22,7 +22,8 @@ pub(crate) enum Likeness {
 }
 
 impl Target {
-    /// Returns true if the table has the engine, the database, the schema and the name of the source's.
+    /// Returns true if the target table has the same engine, database, schema and name as the
+    /// source table.
     pub(crate) async fn is_namesake(
         &mut self,
         table: &TableName,
@@ -145,7 +146,8 @@ impl BinaryLog {
     }
 }
 
-/// Returns the error for a table that [`Target::likeness`] takes for the source.
+/// Returns the error for a target table that appears to be the source table itself, according to
+/// [`Target::likeness`].
 pub(crate) fn writes_to_source(table: &TableName) -> ConnectorError {
     let what = format!(
         "table {table} appears to be the source of these records: it has the source's database and name, and \

@@ -33,7 +33,7 @@ pub(super) struct Applier {
     is_committed: bool,
 }
 
-/// The kinds of entry that are applied together.
+/// The category of an entry, which determines the entries that can be applied together with it.
 #[derive(PartialEq, Eq)]
 enum Kind {
     Rows,
@@ -223,7 +223,7 @@ impl Applier {
         Ok(Some(keys).filter(|keys| self.snapshots.get(&keys.table_id) == Some(&true)))
     }
 
-    /// Applies a snapshot mark or a gap.
+    /// Applies a record that signals the beginning or end of a snapshot, or a gap.
     async fn mark(&mut self, entry: &Entry) -> Result<()> {
         let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
         if is_own_table(&shape.table.table) {

@@ -25,7 +25,8 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
     }
 }
 
-/// Joins the key changes whose create has all values, once their tables are known.
+/// Merges the delete and the create of a key change into one update, if the create has all column
+/// values. The entries must already be bound to their target tables.
 pub(super) fn join_whole_rows(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
@@ -44,8 +45,9 @@ pub(super) fn join_whole_rows(batch: &mut [Entry]) {
     }
 }
 
-/// Finds the deletes from SQL Server whose key returns in the same transaction. SQL Server stores some
-/// updates in that form, and the rows that refer to the key do not change.
+/// Flags each delete from SQL Server whose key is written again later in the same transaction. SQL
+/// Server stores some updates as a delete and an insert, and the rows that refer to the key do not
+/// change.
 pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     let mut written = HashSet::new();
     for Entry { change, hw, is_replaced, .. } in batch.iter_mut().rev() {

@@ -20,7 +20,8 @@ const RELEASE: &str = "RELEASE SAVEPOINT batch";
 struct Plan<'a> {
     statements: Vec<Statement<'a>>,
     tables: Vec<&'a Binding>,
-    /// Whether every statement is a clean-up. Otherwise only the removal of a displaced row is.
+    /// True if every statement is a clean-up, which removes rows that the source did not delete
+    /// itself. Otherwise the only clean-up is the removal of a row whose key another row takes.
     is_cleanup: bool,
 }
 

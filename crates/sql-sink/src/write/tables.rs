@@ -10,7 +10,8 @@ use crate::sql::{Binding, Table, alterations, creation};
 use crate::target::{CopyEvent, Defect, Likeness, Target, writes_to_source};
 use crate::types::Engine;
 
-/// The most bindings that are kept. Records without a schema can have any number of shapes.
+/// Maximum number of cached mappings from record shapes (column layouts) to target tables. Records
+/// without a schema can have any number of shapes.
 const MAX_BINDINGS: usize = 20_000;
 
 /// Caches the target's tables for one run.

@@ -142,7 +142,8 @@ impl Writer {
         end.map_or(0, |end| end + 1)
     }
 
-    /// Reads the stored defects, which another task or an operator may have changed too.
+    /// Reads and reports the tables that are recorded as differing from their source. Another task
+    /// or an operator may have changed those records too.
     async fn report_defects(&mut self) -> Result<()> {
         let defects = self.applier.target.defects().await?;
         self.progress.send_modify(|progress| progress.defects = defects);

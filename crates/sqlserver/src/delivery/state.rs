@@ -19,7 +19,8 @@ pub(crate) struct Capture {
     pub(crate) source: i32,
     pub(crate) instance: i32,
     pub(crate) created: i64,
-    /// The instance's low bound when it was first seen. Only CDC cleanup raises the low bound.
+    /// The instance's lowest available LSN when it was first seen. Only CDC cleanup raises that
+    /// LSN.
     pub(crate) since: Lsn,
 }
 
@@ -174,7 +175,7 @@ impl State {
         self.tables.remove(name);
     }
 
-    /// Returns the tables that have a snapshot to read, each with its next one.
+    /// Returns each table that has a queued snapshot job, with its next job.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&String, &Job)> {
         self.tables.iter().filter_map(|(name, table)| Some((name, table.jobs.front()?)))
     }
@@ -208,7 +209,8 @@ mod tests {
     use super::*;
     use crate::position::{Offset, Partial};
 
-    /// Version 0.2.0 wrote the fixture. Its state topic belongs to the offset `in_snapshot`.
+    /// Offsets and state written by version 0.2.0 still load completely. The fixture's state
+    /// records match its `in_snapshot` offset.
     #[test]
     fn the_first_stored_form_opens_whole() {
         let fixture: Value =

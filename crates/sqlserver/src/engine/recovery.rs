@@ -73,7 +73,8 @@ impl Engine {
     }
 }
 
-/// Returns the values of a record key, as the source's text.
+/// Decodes a record key into its column values as source text, the form in which a snapshot stores
+/// its last key read.
 fn frontier(table: &Table, key: &[u8]) -> Option<Vec<String>> {
     let key: HashMap<String, &RawValue> = serde_json::from_slice(key).ok()?;
     let text = |index: usize| match key.get(&table.layout.columns.get(index)?.name)?.get() {

@@ -11,7 +11,8 @@ use crate::error::Result;
 use crate::settings::check_condition;
 
 impl Engine {
-    /// Takes the records that have arrived in the topics of signals. The first topic is Highwater's.
+    /// Processes the new records in the signal topics: Highwater's own topic, and then Debezium's
+    /// if one is configured.
     pub(super) async fn take_signals(&mut self) -> Result<()> {
         for index in 0..self.signals.len() {
             while let Ok(record) = self.signals[index].1.records.try_recv() {

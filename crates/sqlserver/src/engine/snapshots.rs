@@ -164,7 +164,8 @@ impl Engine {
         Ok(reader)
     }
 
-    /// Reads the rows after the frontier. Returns true if the table has ended.
+    /// Reads the next chunk of a table with a key, starting after the last key read. Returns true
+    /// if the table has no more rows.
     async fn read_keyed(
         &mut self,
         reader: &mut Connection,
@@ -385,8 +386,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Checks whether a change may already be in the table's last snapshot. Without a key,
-    /// consumers cannot merge the two.
+    /// Flags a table without a key as stale if a change may already be in its last snapshot, and
+    /// queues another attempt if possible. Without a key, consumers cannot merge the change with
+    /// the snapshot.
     pub(super) fn check_overlap(&mut self, table: &Table, commit_time: i64) {
         // A commit time is rounded to 1/300 s.
         let overlaps = |it: &&Outcome| it.read_until.is_some_and(|end| commit_time <= end + 4_000);

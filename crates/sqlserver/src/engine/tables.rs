@@ -18,7 +18,8 @@ use crate::server::{history, user_tables};
 use crate::settings::SnapshotMode;
 
 impl Engine {
-    /// Checks that the database still has the history of the offset, and all changes after it.
+    /// Checks that the database has not been restored or replaced since the offset was stored, and
+    /// still has all changes after the offset.
     pub(super) async fn check_history(&mut self) -> Result<()> {
         let is_changed = self.refresh().await?;
         self.compare_history().await?;
@@ -52,8 +53,9 @@ impl Engine {
         catalog.refresh(connection, &self.settings).await.map_err(|it| database.cdc_failure(it))
     }
 
-    /// Reads the low bounds again, and fails if cleanup has passed the offset. Returns true if the
-    /// tables have changed, so that rows which were read before must be read again.
+    /// Rereads each capture instance's lowest available LSN, and fails if CDC cleanup has passed
+    /// the offset. Returns true if the tables have changed, so that rows which were read before
+    /// must be read again.
     pub(super) async fn follow_catalog(&mut self) -> Result<bool> {
         let is_changed = self.refresh().await?;
         if is_changed {

@@ -41,7 +41,8 @@ pub(crate) struct Anchor {
 pub(crate) enum Partial {
     /// The last delivered row, and the number of events up to it.
     After(RowKey, u64),
-    /// Debezium delivered the rows up to [`Offset::change`], and perhaps no more exist.
+    /// The offset comes from Debezium, which delivered the rows up to [`Offset::change`]. The
+    /// transaction may have no further rows.
     Debezium,
 }
 

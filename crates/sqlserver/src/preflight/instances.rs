@@ -8,7 +8,7 @@ use crate::position::{Lsn, Offset};
 use crate::schema::Instance;
 use crate::server::Catalog;
 
-/// The relation of a capture instance to what has been delivered.
+/// Whether a capture instance has all of a table's undelivered changes and, if not, the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Continuity {
     /// The instance has every undelivered change of the table.
@@ -17,12 +17,12 @@ pub(crate) enum Continuity {
     New,
     /// The instance replaced another instance too late, or its table replaced another table.
     Replaced,
-    /// Cleanup has passed the position.
+    /// CDC cleanup has deleted changes that were not yet delivered.
     Cleaned,
 }
 
-/// Chooses the instance for the changes from `first` on. As in Debezium, that is the newest one whose
-/// low bound has been reached.
+/// Chooses the capture instance from which to read a table's changes starting at LSN `first`. As in
+/// Debezium, that is the newest instance whose start LSN has been reached.
 pub(crate) fn choose<'a>(
     instances: &[&'a Instance],
     known: Option<&TableState>,
@@ -50,8 +50,9 @@ pub(crate) fn next_switch(catalog: &Catalog, first: Lsn) -> Option<Lsn> {
     starts.filter(|start| *start > first).min().map(Lsn::previous)
 }
 
-/// Returns an error if cleanup has removed unread changes of a table, judging without the stored
-/// state: the table's instance is older than the offset, but begins after the offset.
+/// Returns an error if CDC cleanup has removed unread changes of a table. It does not use the
+/// stored table state: it looks for a capture instance that was created before the offset but now
+/// starts after it.
 pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
     let time = offset.anchor.filter(|_| !offset.is_first)?.time;
     catalog.tables().find_map(|(name, instances)| {

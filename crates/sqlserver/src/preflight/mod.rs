@@ -85,7 +85,7 @@ fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
     }
 }
 
-/// Returns a warning whose remedy is these statements.
+/// Builds a warning whose remedy is to run `statements` in the database.
 fn advice(what: String, reason: &str, database: &Database, statements: Vec<String>) -> Finding {
     let sql = remedy::within(&database.name, statements);
     let remedy = format!("run this as a database administrator: {}", sql.join("; "));

@@ -16,7 +16,8 @@ use crate::position::Reading;
 use crate::server::sql;
 use crate::settings::{Settings, SnapshotMode, check_condition};
 
-/// Plans the orders `snapshot` and `snapshot-cancel`. Returns `None` for any other.
+/// Plans the operator actions `snapshot` and `snapshot-cancel`. Returns `None` for any other
+/// action.
 pub(crate) async fn order(settings: &Settings, order: &OperatorAction) -> Result<Option<Outcome>> {
     if !["snapshot", "snapshot-cancel"].contains(&order.name.as_str()) {
         return Ok(None);

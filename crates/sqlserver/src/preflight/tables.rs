@@ -26,7 +26,8 @@ fn listed(tables: &[&TableName]) -> String {
     names.join(", ") + &if rest > 0 { format!(" and {rest} more") } else { String::new() }
 }
 
-/// Returns the error for a pattern that selects no captured table, or for having no table at all.
+/// Returns an error if no captured table is selected, or if an include pattern matches no captured
+/// table.
 pub(crate) fn missing(
     settings: &Settings,
     database: &Database,

@@ -35,7 +35,7 @@ pub(crate) struct Image<'a> {
 }
 
 impl<'a> Image<'a> {
-    /// Returns true if a column that is NOT NULL now has NULL in this image.
+    /// Returns true if this image has NULL in a column that is currently declared NOT NULL.
     pub(crate) fn has_stray_null(&self) -> bool {
         let mut required =
             self.columns.iter().enumerate().filter(|it| !it.1.is_optional && !it.1.is_excluded);

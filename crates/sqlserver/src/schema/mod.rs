@@ -41,7 +41,8 @@ pub(crate) struct Instance {
     /// The object id of the source table.
     pub(crate) source: i32,
     pub(crate) name: String,
-    /// The low bound of the instance's changes. CDC cleanup raises it before deleting rows.
+    /// The lowest LSN from which the instance has changes (its low bound). CDC cleanup raises it
+    /// before deleting rows.
     pub(crate) start: Lsn,
     /// The instance's creation time on the server's clock, in microseconds.
     pub(crate) created: i64,
@@ -101,8 +102,9 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Returns true if the capture job has not applied a new scale to the change table yet. The source
-    /// table's values do not fit the columns until then.
+    /// Returns true if a column's numeric scale was altered in the source table, but the capture
+    /// job has not yet altered the change table. Until it does, the source table's values do not
+    /// fit the columns.
     pub(crate) fn is_being_altered(&self) -> bool {
         let differs =
             |it: &Column| it.source.as_ref().is_some_and(|own| own.1.scale != it.sql_type.scale);

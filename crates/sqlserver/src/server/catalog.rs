@@ -71,8 +71,8 @@ pub(crate) struct Catalog {
     pub(crate) instances: Vec<Instance>,
     /// The indexes of the instances of each table that the connector selects.
     selected: BTreeMap<String, Vec<usize>>,
-    /// The work tables that have a capture instance. A work table stays excluded after the table
-    /// that it rebuilds is dropped.
+    /// The temporary work tables of table-rebuild tools that have a capture instance. A work table
+    /// stays excluded after the table that it rebuilds is dropped.
     pub(crate) work_tables: BTreeSet<String>,
     layouts: HashMap<i32, Arc<Layout>>,
     denied: HashSet<i32>,
@@ -82,7 +82,8 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the low bounds again. Returns true if anything else has changed.
+    /// Rereads each capture instance's lowest available LSN. Returns true if anything else in the
+    /// catalog has changed.
     pub(crate) async fn refresh(
         &mut self,
         connection: &mut Connection,

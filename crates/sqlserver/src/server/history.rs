@@ -60,8 +60,8 @@ pub(crate) async fn newest(connection: &mut Connection) -> Result<Option<Anchor>
     Ok(commits(connection, newest, 1).await?.pop())
 }
 
-/// Checks that the database has the history in which the offset was stored. Returns the oldest
-/// commit LSN if cleanup has removed commits that the offset has not passed.
+/// Checks that the database was not restored or replaced since the offset was stored. Returns the
+/// oldest remaining commit LSN if CDC cleanup has removed commits that were not yet read.
 pub(crate) async fn compare(
     connection: &mut Connection,
     database: &Database,

@@ -75,7 +75,8 @@ pub(super) fn restricted() -> Vec<Restricted> {
     RESTRICTED.iter().chain(shared).copied().collect()
 }
 
-/// Returns the connector's keys. An own key replaces a shared one of the same name.
+/// Returns the connector's configuration keys. A SQL Server key overrides a key of the same name
+/// that all connectors share.
 pub(crate) fn definition() -> ConfigDef {
     let mut keys: Vec<ConfigKey> = Vec::new();
     let all = [

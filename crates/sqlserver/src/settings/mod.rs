@@ -25,7 +25,7 @@ pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
 /// schema topic.
 pub(crate) const VERSIONS: u32 = 10_000;
 
-/// The occasions on which tables are read without a request.
+/// The value of `snapshot.mode`, which determines when the connector takes snapshots on its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotMode {
     Initial,
@@ -134,7 +134,8 @@ impl Settings {
             || self.is_signal_table(&plain)
     }
 
-    /// Returns true for the work table of a rebuild tool that only a wildcard selects.
+    /// Returns true if the table matches the table patterns but is excluded anyway: it is a
+    /// temporary work table of a table-rebuild tool, and only a wildcard selects it.
     pub(crate) fn is_left_out(&self, name: &TableName, all: &UserTables) -> bool {
         self.tables.accepts(&name.plain()) && !self.selects(name, all)
     }

@@ -44,7 +44,7 @@ pub(crate) struct ReadState {
 }
 
 impl ReadState {
-    /// Returns true if two readings in the same fan-out group will produce the same chunks.
+    /// Returns true if two read states in the same fan-out group will produce the same chunks.
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.cursor.stands_with(&other.cursor)

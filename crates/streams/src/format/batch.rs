@@ -9,10 +9,11 @@ use uuid::Uuid;
 
 use crate::format::cloud_event;
 
-/// Maximum size in bytes of a run of several records. It fits into the smallest allowed message.
+/// Maximum size in bytes of a `Run` (records sent together) with more than one record. A run of
+/// this size fits into the smallest allowed message.
 const LONGEST_RUN: usize = 60 << 10;
 
-/// The offset and `pos` of a record in a run.
+/// The log offset and the resume token (`pos`) of a formatted record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sent {
     pub(crate) offset: i64,

@@ -57,7 +57,7 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseCode {
-    /// Returns how soon a client may reconnect.
+    /// Returns the reconnect advice for the client: `now`, `later` or `never`.
     const fn retry(self) -> &'static str {
         match self {
             Self::GoingAway | Self::LogUnavailable => "later",

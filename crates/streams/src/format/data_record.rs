@@ -26,7 +26,8 @@ struct Omitted {
     masked: BTreeSet<String>,
 }
 
-/// Optional and boxed, so that records that omit nothing do not pay for the collections.
+/// The values omitted from a record, if any. Boxed, so that records that omit nothing do not pay
+/// for the collections.
 type Omissions = Option<Box<Omitted>>;
 
 /// A record's position within its transaction.

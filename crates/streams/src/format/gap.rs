@@ -19,7 +19,8 @@ pub(crate) enum Gap {
     /// The client lost a grant that it had when its position was issued. That data is omitted from
     /// here on.
     Withdrawn,
-    /// The rest of a transaction is missing, because a new generation began in the middle of it.
+    /// The rest of a transaction is missing, because a new generation (delivery history) began in
+    /// the middle of it, for example after an offset move.
     Cut,
 }
 

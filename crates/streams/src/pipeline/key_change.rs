@@ -21,7 +21,7 @@ pub(crate) struct Held {
     pub(crate) sent: Sent,
 }
 
-/// The relation of a record to the held delete.
+/// The relation of a record to the key change whose delete is waiting for its create.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     /// A repeat of the same delete. The source stopped before the create was durable.

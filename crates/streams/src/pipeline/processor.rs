@@ -37,7 +37,8 @@ pub(crate) enum Outcome {
     /// The end of the record's transaction is needed first. Offer the record again after
     /// [`Processor::learn`].
     NeedsEnd(Extent),
-    /// The earlier records that were committed at this time or later are needed first: see [`Processor::recall`].
+    /// Duplicate detection first needs the earlier records that were committed at or after this
+    /// time. Supply them with [`Processor::recall`].
     NeedsOverlap(i64),
 }
 
@@ -95,12 +96,13 @@ impl Processor {
         }
     }
 
-    /// Stores the transaction extent found by reading ahead.
+    /// Stores the result of reading ahead to a transaction's end.
     pub(crate) fn learn(&mut self, extent: Extent) {
         self.transactions.learn(extent);
     }
 
-    /// Stores the overlap found by reading back.
+    /// Stores the recently seen records of an unordered source, which were read back from the log
+    /// to detect duplicates.
     pub(crate) fn recall(&mut self, overlap: Overlap) {
         self.overlap = Some(overlap);
     }
@@ -194,11 +196,11 @@ impl Processor {
         }
     }
 
-    /// Emits the held delete, because its create will not arrive. Returns the table description
-    /// that is needed first, if any.
+    /// Emits the buffered delete of a key change on its own, because its create will not arrive.
+    /// Returns the table description that is needed first, if any.
     ///
     /// # Errors
-    /// Never fails in practice, because the held record was already decoded once.
+    /// Never fails in practice, because the buffered record was already decoded once.
     pub(crate) fn let_go(&mut self, out: &mut Batch) -> Result<Option<RequiredTable>, CloseReason> {
         match self.held.take() {
             Some(held) => self.release(held, out),
@@ -323,7 +325,7 @@ impl Processor {
             .is_some_and(|key| partition_of(&change.as_key(key), *partitions) == source.partition)
     }
 
-    /// Emits the held delete and its create as one update.
+    /// Emits the buffered delete of a key change and the matching create as one update.
     fn join(
         &mut self,
         held: Held,

@@ -118,7 +118,8 @@ impl StreamContext {
         Some(self.pos(record, &decode(record).ok()?, dedup))
     }
 
-    /// Returns `pos` extended with the fact that no record exists between it and offset `next`.
+    /// Returns a copy of the token `pos` that also states that no record lies between its offset
+    /// and `next`. Returns `None` if the token is invalid.
     pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
         let (place, dedup) = self.sealer.open(pos).ok()?;
         let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);

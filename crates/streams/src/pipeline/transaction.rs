@@ -15,8 +15,8 @@ use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
 impl TransactionInfo {
-    /// Derives the transaction info from the record's header alone (rule P6). A record without a
-    /// lane belongs to no transaction.
+    /// Derives the transaction info from the record's header alone (rule P6). A record without an
+    /// ordering lane, such as a snapshot row, belongs to no transaction.
     pub(crate) fn of(hw: &Hw) -> Self {
         let indicator = hw.lane.as_ref().map(|_| indicator(hw.index == 0, is_last(hw)));
         Self { indicator, ..Self::default() }
@@ -55,12 +55,14 @@ pub(crate) struct Extent {
 enum End {
     Ahead,
     Found,
-    /// A new generation began in the middle of the transaction.
+    /// A new generation (delivery history) began in the middle of the transaction, so its end will
+    /// not arrive.
     Cut,
 }
 
 impl Extent {
-    /// Starts an extent at a record that passes the rules.
+    /// Starts tracking a transaction's read-ahead at a record that passes the stream's filter
+    /// rules.
     pub(crate) fn from(hw: &Hw) -> Self {
         let end = if is_last(hw) { End::Found } else { End::Ahead };
         Self { reached: hw.clone(), last_shown: hw.index, end }
@@ -75,8 +77,8 @@ impl Extent {
         self.reached.index
     }
 
-    /// Extends the extent with the next trail record. Duplicates and records of other lanes may be
-    /// interleaved with a transaction.
+    /// Advances the read-ahead over the next trail record. Duplicates and records of other lanes
+    /// (independently ordered sequences) may be interleaved with the transaction.
     pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
         if hw.generation != self.reached.generation {
             self.end = End::Cut;
@@ -95,25 +97,26 @@ impl Extent {
     }
 }
 
-/// The transactions in progress on one connection, by lane.
+/// The transactions in progress on one connection, keyed by lane (an independently ordered sequence
+/// of the source's changes).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Transactions {
     extents: HashMap<String, Extent>,
     headless: HashSet<String>,
     open: HashSet<String>,
-    /// Lanes whose last shown record is a gap.
+    /// The ordering lanes in which the last record sent to the client was a gap record.
     after_gap: HashSet<String>,
 }
 
 impl Transactions {
-    /// Marks the open transactions as headless, because the client did not receive the preceding
-    /// records.
+    /// Marks the open transactions as missing their beginning, because the client did not receive
+    /// the preceding records.
     pub(super) fn unseen(self, dedup: &DedupState) -> Self {
         Self { headless: dedup.lanes.keys().cloned().collect(), ..self }
     }
 
-    /// Drops the transactions of generations other than this record's. Returns true if one of them
-    /// was sent without its end.
+    /// Drops the transactions whose generation (delivery history) differs from this record's.
+    /// Returns true if one of them was sent without its end.
     pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
@@ -146,7 +149,8 @@ impl Transactions {
         };
     }
 
-    /// Returns true if the last record shown in this lane is a gap.
+    /// Returns true if the last record sent to the client in this record's ordering lane was a gap
+    /// record.
     pub(super) fn ends_in_gap(&self, hw: &Hw) -> bool {
         hw.lane.as_ref().is_some_and(|lane| self.after_gap.contains(lane))
     }

@@ -62,7 +62,8 @@ pub(crate) enum TokenError {
 #[derive(Clone)]
 pub(crate) struct Sealer {
     head: [u8; HEAD],
-    /// Always present, because only a key of the wrong length is rejected.
+    /// The AES-256-GCM-SIV key that encrypts token bodies. Never `None` in practice, because only a
+    /// key of the wrong length is rejected.
     cipher: Option<Arc<LessSafeKey>>,
 }
 

@@ -16,7 +16,8 @@ use crate::source::log::{Log, Scan, TopicPartition};
 /// A connection's lease on its consumer name.
 pub(crate) struct Lease(oneshot::Receiver<Infallible>);
 
-/// Waits until another connection has taken the name.
+/// Waits until another connection takes over the lease's consumer name, and returns the reason to
+/// close.
 pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
     let Some(Lease(taken)) = lease else { return std::future::pending().await };
     let Err(_) = taken.await;
@@ -27,9 +28,11 @@ pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
 
 /// The leases of one server.
 pub(crate) struct Leases {
-    /// The topic of claims, or None if there are no other servers.
+    /// The topic in which servers publish their claims to consumer names, or `None` if there are no
+    /// other servers.
     topic: Option<TopicPartition>,
-    /// Locked while a claim is written, so that this server's claims reach the topic in order.
+    /// The current holder of each consumer name. Locked while a claim is written, so that this
+    /// server's claims reach the topic in order.
     book: Mutex<LeaseTable>,
 }
 

@@ -120,7 +120,8 @@ impl Stream {
         self.sessions.lock().values().cloned().collect()
     }
 
-    /// Returns the fan-out group for these terms, and creates it if necessary.
+    /// Returns the fan-out group (connections that share formatted records) for this key, and
+    /// creates it if necessary.
     pub(crate) fn group(&self, terms: FanoutKey) -> Arc<FanoutGroup> {
         let mut all = self.groups.lock();
         all.retain(|group| group.strong_count() > 0);

@@ -15,7 +15,7 @@ use crate::resource::Resource;
 use crate::resource::fields::Problem;
 use crate::source::log::{Log, TopicPartition};
 
-/// Version of the stored form.
+/// Format version of a stream definition in the state topic.
 const VERSION: u8 = 1;
 
 #[derive(Serialize, Deserialize)]

@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 
 use super::encoding::Encoding;
 
-/// The hash of a contract. Positions are bound to it, because the same offset yields a different
-/// record under another contract.
+/// The hash of a stream's contract: all settings that affect the content of its records. Positions
+/// are bound to the hash, because the same offset yields a different record under other settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ContractHash(pub(crate) [u8; 8]);
 

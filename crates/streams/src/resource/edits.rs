@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::fields::Fields;
 
-/// The editable members, each with the JSON pointer of its parent. They are edited, for example,
-/// for a proxy. Everything else is derived from the stream.
+/// The members of the AsyncAPI document that an operator may edit, for example to point clients at
+/// a proxy. Each has the JSON pointer of its parent. All other members are derived from the stream.
 pub(crate) const EDITABLE: [(&str, &str); 5] = [
     ("title", "/info"),
     ("description", "/info"),
@@ -16,7 +16,7 @@ pub(crate) const EDITABLE: [(&str, &str); 5] = [
     ("address", "/channels/stream"),
 ];
 
-/// The `asyncApi` attribute, which holds the edited members.
+/// The stream's `asyncApi` attribute, which holds an operator's edits to the AsyncAPI document.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Edits(pub(crate) Value);
 

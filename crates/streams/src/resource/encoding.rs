@@ -221,9 +221,9 @@ impl Encoding {
         self.meta_fields = fields.nested("metaFields", MetaFields::parse).unwrap_or_default();
     }
 
-    /// Returns the part of the encoding that belongs to the contract. The record size limit is
-    /// excluded, so that a client stopped by an oversized record can resume after the limit is
-    /// changed.
+    /// Returns the encoding settings that are hashed into resume positions (the contract). The
+    /// record size limit is excluded, so that a client stopped by an oversized record can resume
+    /// after the limit is changed.
     pub(super) fn contracted(&self) -> Self {
         Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
     }

@@ -10,10 +10,10 @@ use serde_json::Value;
 use super::fields::Fields;
 use super::rules::fits;
 
-/// Ends the warning about a pattern that matches nothing.
+/// The closing words of the warning about a pattern that matches nothing.
 pub(crate) const SO_FAR: &str = "that the source has delivered so far";
 
-/// The tables that a warning names.
+/// Maximum number of table names listed in a warning.
 const NAMED: usize = 5;
 
 /// A mask that hides the values of matching columns in matching tables. Its serialized form is

@@ -67,7 +67,7 @@ pub(crate) struct MetaFields {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Name {
     text: String,
-    /// The name in JSON, with its colon.
+    /// The field's name, encoded as a JSON string and followed by a colon.
     member: String,
 }
 
@@ -89,7 +89,7 @@ impl MetaFields {
         Some(&self.names.get(meta as usize)?.as_ref()?.text)
     }
 
-    /// Returns [`Self::name`] in JSON, with its colon.
+    /// Returns [`Self::name`] encoded as a JSON string and followed by a colon.
     #[inline]
     pub(crate) fn member(&self, meta: Meta) -> Option<&str> {
         Some(&self.names.get(meta as usize)?.as_ref()?.member)

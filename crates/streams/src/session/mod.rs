@@ -79,7 +79,8 @@ impl Session {
         }
     }
 
-    /// Runs the closing handshake. Each half has a timeout, because the client may be gone.
+    /// Runs the WebSocket closing handshake: sends the close frame, then waits for the client to
+    /// close. Both steps have a timeout, because the client may be gone.
     async fn part(
         &self,
         writer: &FrameWriter,

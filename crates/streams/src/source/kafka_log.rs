@@ -14,7 +14,8 @@ use tokio::sync::watch;
 
 use super::log::{Log, TopicPartition};
 
-/// Reads through the one reader that all sessions share, and writes state through a journal.
+/// The `Log` implementation over the Kafka protocol. All sessions share one reader, and state is
+/// written through a journal.
 pub(crate) struct KafkaLog {
     reader: Reader,
     admin: Admin,

@@ -182,7 +182,7 @@ impl Transform for ExtractNewRecordState {
         Ok(Some(record))
     }
 
-    /// Truncates are dropped in every mode.
+    /// Returns true, because truncate events are dropped in every mode.
     fn reroutes(&self) -> bool {
         true
     }

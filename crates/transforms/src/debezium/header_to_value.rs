@@ -13,7 +13,7 @@ const HEADERS: &str = "headers";
 const FIELDS: &str = "fields";
 const OPERATION: &str = "operation";
 
-/// Limits the recursion over a field's path.
+/// Maximum number of names in a field's path, which limits recursion.
 const MAX_DEPTH: usize = 32;
 
 pub(crate) fn keys() -> Vec<ConfigKey> {
@@ -97,7 +97,8 @@ fn below<'a>(insertions: &[Insertion<'a>], parent: &str) -> Vec<Insertion<'a>> {
     insertions.iter().filter_map(inner).collect()
 }
 
-/// Orders the fields as Debezium does: existing ones, new ones, then new parent structs.
+/// Returns the schema with the inserted fields added. The order is Debezium's: existing fields, new
+/// fields, then new parent structs.
 fn extended_schema(schema: &Schema, insertions: &[Insertion<'_>]) -> Result<Schema, DataError> {
     let mut fields: Vec<_> = fields_of(schema).collect();
     for (name, schema) in &mut fields {

@@ -193,7 +193,8 @@ impl TimezoneConverter {
         })
     }
 
-    /// Returns the offset at a wall-clock time. In a gap or overlap, Java uses the one before it.
+    /// Returns the UTC offset at a wall-clock time. In a daylight-saving gap or overlap, returns
+    /// the offset before the transition, as Java does.
     fn local_offset(&self, local: DateTime) -> Offset {
         match self.zone.to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
@@ -228,7 +229,8 @@ impl TimezoneConverter {
     }
 }
 
-/// Returns the second of a timestamp, limited to the years for which offsets can be looked up.
+/// Truncates a timestamp to whole seconds, and clamps it to the years for which UTC offsets can be
+/// looked up.
 fn instant(time: i64, per_second: i64) -> Timestamp {
     let limit = if time < 0 { Timestamp::MIN } else { Timestamp::MAX };
     Timestamp::from_second(time.div_euclid(per_second)).unwrap_or(limit)

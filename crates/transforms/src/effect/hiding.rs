@@ -29,7 +29,8 @@ pub(crate) struct Hiding {
     masks: bool,
     /// Envelope schemas without the removed columns.
     envelopes: SchemaMemo,
-    /// The rows that earlier transforms put beyond the reach of this one.
+    /// The places to which earlier transforms have renamed or copied a row, and in which this
+    /// transform cannot hide fields.
     row_copies: Vec<RowCopy>,
 }
 
@@ -39,13 +40,13 @@ struct Column<'a> {
     listed: &'a str,
 }
 
-/// Returns the column that a listed field means in a change event.
+/// Returns the column name in a configured field name, without any `before.` or `after.` prefix.
 pub(super) fn column_of(field: &str) -> &str {
     field.split_once('.').filter(|(row, _)| ROWS.contains(row)).map_or(field, |(_, name)| name)
 }
 
 impl Hiding {
-    /// Returns `None` for a transform that hides nothing.
+    /// Collects the fields that a transform masks or removes. Returns `None` if it hides nothing.
     pub(crate) fn new(profile: &Profile) -> Option<Self> {
         (!profile.hidden.is_empty()).then(|| Self {
             place: profile.place,
@@ -56,14 +57,15 @@ impl Hiding {
         })
     }
 
-    /// Notes a transform that runs before this one.
+    /// Notes where an earlier transform of the chain has renamed or copied rows.
     pub(crate) fn follow(&mut self, earlier: &Profile) {
         if self.place == RecordPart::Value {
             self.row_copies.extend_from_slice(&earlier.row_copies);
         }
     }
 
-    /// Returns a listed field whose value would pass in a row that was renamed or copied earlier.
+    /// Returns a field to hide whose value would still leak, in a row that an earlier transform
+    /// renamed or copied.
     pub(crate) fn copied(&self, record: &Record) -> Option<&str> {
         let mut rows = self.row_copies.iter().filter_map(|copy| match copy {
             RowCopy::Value(name) => member(&record.value.value, name).filter(|_| !self.lists(name)),
@@ -78,8 +80,8 @@ impl Hiding {
         field.map(String::as_str)
     }
 
-    /// Returns a listed field whose value would pass, because the record has it at another level or in
-    /// another spelling.
+    /// Returns a field to hide whose value would still leak, because the record has it at another
+    /// level or in another spelling.
     pub(crate) fn missed(&self, record: &Record) -> Option<&str> {
         let value = &self.place.of(record).value;
         let is_event = is_change_event(value);
@@ -109,7 +111,8 @@ impl Hiding {
         self.fields.iter().any(|field| field == name || column_of(field) == name)
     }
 
-    /// Searches the members that the transform leaves as they are.
+    /// Returns true if `field` occurs, at any depth, in a member of `value` that the transform does
+    /// not hide. Structures that a source builds, such as decimals, are not searched.
     fn contains(&self, value: &Value, field: &str) -> bool {
         any_member(value, |name, value| !self.lists(name) && is_or_has(name, value, field))
             && !is_source_structure(value)
@@ -144,7 +147,8 @@ impl Hiding {
         if is_done { Ok(Some(record)) } else { transform.apply(record) }
     }
 
-    /// Hides the fields in the other key of a key change, or removes a header that was not parsed.
+    /// Hides the fields in the header that carries the old or new key of a primary key change.
+    /// Removes such a header if it was not parsed.
     fn hide_other_key(
         &self,
         transform: &dyn Transform,
@@ -167,7 +171,8 @@ impl Hiding {
         Ok(record)
     }
 
-    /// Hides columns where that changes no schema.
+    /// Returns a change event with the columns hidden in its `before` and `after` rows. Handles
+    /// only the cases that change no schema: masking, and removal from schemaless rows.
     fn replace_rows(
         &self,
         event: &Value,

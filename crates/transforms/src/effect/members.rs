@@ -32,15 +32,16 @@ pub(super) fn any_member(value: &Value, mut test: impl FnMut(&str, &Value) -> bo
     }
 }
 
-/// Recognises Debezium's envelope by its fields, because a trail has no schemas.
+/// Returns true if the value is a Debezium change event envelope. It is recognised by its fields,
+/// because a trail (a source's single change topic) has no schemas.
 pub(super) fn is_change_event(value: &Value) -> bool {
     let has_object = |field| matches!(member(value, field), Some(Value::Map(_) | Value::Struct(_)));
     matches!(member(value, "op"), Some(Value::String(_)))
         && ["source", "after", "before"].into_iter().any(has_object)
 }
 
-/// Recognises the decimals, geometries and schema changes that a source builds. Their members, such as
-/// `value` or `name`, are not columns.
+/// Returns true for the decimals, geometries and schema changes that a source builds. Their
+/// members, such as `value` or `name`, are not columns.
 pub(super) fn is_source_structure(value: &Value) -> bool {
     let has = |field| member(value, field).is_some();
     let has_only = |fields: &[&str]| !any_member(value, |name, _| !fields.contains(&name));
@@ -54,7 +55,8 @@ pub(super) fn rows(event: &Value) -> impl Iterator<Item = &Value> {
     ROWS.into_iter().filter_map(|field| member(event, field)).filter(|row| !row.is_null())
 }
 
-/// Returns false for tombstones, heartbeats, DDL and marks, which most transforms rightly ignore.
+/// Returns true if the record carries data. Tombstones, heartbeats, DDL and other events without a
+/// row do not, and most transforms rightly ignore them.
 pub(super) fn has_data(record: &Record) -> bool {
     let value = &record.value.value;
     !value.is_null()
@@ -62,7 +64,8 @@ pub(super) fn has_data(record: &Record) -> bool {
         && (!is_change_event(value) || rows(value).next().is_some())
 }
 
-/// Returns the names that the topic of a trail's change event could have with one topic per table.
+/// Returns the topic names that a change event could have with one topic per table. Empty unless
+/// the event is from a trail (one topic for all tables).
 pub(crate) fn table_topics(record: &Record) -> Vec<String> {
     let text = |field| match member(member(&record.value.value, "source")?, field)? {
         Value::String(text) => Some(&**text),

@@ -39,7 +39,8 @@ struct NamedField {
     is_hidden_elsewhere: bool,
     /// A change event has both an envelope field and a column of this name.
     ambiguous: Seen,
-    /// For a hidden `after.card`, the name `before.card`, unless a transform hides that too.
+    /// The field with the old value of a hidden field, such as `before.card` for `after.card`.
+    /// `None` if a transform hides that field too.
     old_name: Option<String>,
     /// A flattened change event has a value under `old_name`.
     has_old_value: Seen,
@@ -62,7 +63,8 @@ pub(crate) struct Observer {
     has_events: Seen,
     /// The first reason why a record was rejected for a field that could not be hidden.
     pub(crate) leak: OnceLock<String>,
-    /// The first table of a trail whose records were dropped although the predicate names it.
+    /// The first table whose records a filter dropped from a trail (one topic for all tables),
+    /// although the predicate names that table's topic.
     pub(crate) dropped_table: OnceLock<String>,
 }
 

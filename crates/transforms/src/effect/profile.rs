@@ -21,7 +21,8 @@ pub enum Shape {
 const NEED_SCHEMA: [&str; 4] =
     ["EventRouter", "ExtractChangedRecordState", "ExtractNewRecordState", "TimezoneConverter"];
 
-/// The name under which a transform puts a whole row of a change event elsewhere.
+/// The value field, key field or header into which a transform copies or renames a whole row of a
+/// change event.
 #[derive(Clone, Debug)]
 pub(crate) enum RowCopy {
     Value(String),
@@ -35,9 +36,9 @@ pub(crate) struct Profile {
     /// The class name without its package and its `$Key` or `$Value` suffix.
     pub(crate) kind: &'static str,
     pub(crate) place: RecordPart,
-    /// The fields whose values must not pass.
+    /// The fields that the transform masks or removes, whose values must not leak.
     pub(crate) hidden: Vec<String>,
-    /// The other fields.
+    /// The fields that the transform's options name for a purpose other than hiding them.
     pub(super) read: Vec<String>,
     /// Whether the names in `read` are dot-separated paths.
     pub(super) has_paths: bool,
@@ -112,7 +113,7 @@ impl Profile {
         })
     }
 
-    /// Returns the shape at `place` after this transform.
+    /// Returns the shape that the key or value (`place`) has after this transform.
     pub(crate) fn reshape(&self, place: RecordPart, shape: Shape) -> Shape {
         let adds_fields = match self.kind {
             "HoistField" => self.place == place,

@@ -140,7 +140,8 @@ fn infinite_timestamps_stay_infinite() {
     assert_eq!(converter.apply(record.clone()), Ok(Some(record)));
 }
 
-/// Debezium's rule is in its Oracle connector, which the reference does not load.
+/// Not compared with Kafka Connect: Debezium implements this rule in its Oracle connector, which
+/// the reference JVM does not load.
 #[test]
 fn default_outbox_columns_are_upper_case_for_oracle() {
     let columns = ["ID", "AGGREGATETYPE", "AGGREGATEID", "PAYLOAD"].map(|name| text(name, "x"));

@@ -120,7 +120,8 @@ struct Comparison<'a> {
     progress: &'a mut dyn FnMut(&str),
     began: Instant,
     reports: Vec<TableReport>,
-    /// The tables that are being scanned or have suspects, by their index in `reports`.
+    /// The tables that are being scanned or have differing keys left to recheck, by their index in
+    /// `reports`.
     open: BTreeMap<usize, Open>,
 }
 
@@ -184,8 +185,9 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Compares every row of the side `lead`, in its key order. Returns false if the other side had
-    /// too many rows in a range, so that some of them were not read.
+    /// Compares every row of the database with index `lead`, in that database's key order. Returns
+    /// false if the other database had too many rows in a range, so that some of them were not
+    /// read.
     async fn scan_ranges(&mut self, at: usize, pair: &Pair, lead: usize) -> Result<bool, Error> {
         let most = self.options.chunk_rows.max(MIN_CHUNK_ROWS);
         let (mut size, mut after, mut replans, mut is_covered) =
@@ -263,7 +265,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Looks up the keys whose hashes differ, and adds those whose values differ to the suspects.
+    /// Looks up the keys whose hashes differ, and queues those whose values differ for a recheck.
     async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
         let [source, target] = sides.each_ref().map(|side| &side.sums);
         self.reports[at].fetched += sides[0].rows + sides[1].rows;

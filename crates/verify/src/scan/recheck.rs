@@ -16,8 +16,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const MAX_WINDOWS: u32 = 10;
 
 impl Comparison<'_> {
-    /// Reads every suspect again and drops those that are now equal. Returns the observation for
-    /// each suspect.
+    /// Reads every suspect (a key whose rows have differed so far) again, and drops those that are
+    /// now equal. Returns the observation for each suspect.
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
         let (mut observed, mut failures) = (Vec::new(), Vec::new());
         for (at, Open { pair, suspects, .. }) in &mut self.open {
@@ -48,7 +48,8 @@ impl Comparison<'_> {
         self.open.values().flat_map(|table| table.suspects.values())
     }
 
-    /// Rechecks the suspects until none has become equal for a whole window, and reports the rest.
+    /// Rechecks the differing keys until none has become equal for a whole recheck window, and
+    /// reports the rest.
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
         let (window, began) = (self.options.recheck, Instant::now());
         let (mut caught_up, mut pause) = (began, MIN_PAUSE);
@@ -75,8 +76,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Gives every suspect its verdict. If `is_catching_up` is true, all are unsettled, because any
-    /// difference may be replication lag.
+    /// Gives every remaining differing key its verdict. If `is_catching_up` is true, all are
+    /// unsettled, because any difference may be replication lag.
     fn conclude(&mut self, now: Instant, is_catching_up: bool) {
         for (at, Open { pair, suspects, reported }) in &mut self.open {
             let (side, report) = (&pair.sides[0], &mut self.reports[*at]);

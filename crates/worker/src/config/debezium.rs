@@ -10,17 +10,19 @@ use super::converter_keys::TRANSFORMS;
 use super::{DefaultConverters, converter_key, converter_options, keys, without_parts};
 use crate::plugins::Properties;
 
-/// Holds the choice in a stored configuration. Users neither see it nor set it.
+/// Internal key that records in a stored configuration that `debezium.defaults` is in effect. Users
+/// neither see it nor set it.
 const STORED: &str = "highwater.debezium.defaults";
 
 const MARK: &str = "+debezium";
 
 const SCHEMAS: &str = "schemas.enable";
 
-/// With this option, Kafka Connect writes a column's default in place of NULL.
+/// The converter and transform option that makes Kafka Connect write a column's default in place of
+/// NULL.
 const REPLACE_NULL: &str = "replace.null.with.default";
 
-/// The warning for a Debezium class name without the switch.
+/// The warning for a connector that has a Debezium class name but not `debezium.defaults=true`.
 const DIFFERENCES: &str = "the class is Debezium's, but debezium.defaults is not true. Unless they are set, \
     these differ from Debezium: all tables share one topic; decimals, times and binary values are the \
     database's text, as are arrays and other types; the server's converters are not used; TRUNCATE is \
@@ -40,7 +42,9 @@ pub(crate) fn is_chosen(properties: &Properties) -> bool {
     properties.contains_key(STORED) || given(properties) == Some(true)
 }
 
-/// Records the choice in a configuration that replaces `stored`, or that is new.
+/// Records in `properties` whether Debezium's defaults apply. Without an explicit
+/// `debezium.defaults`, an update keeps the choice of `stored`, and a new connector with a Debezium
+/// class name follows `by_default`.
 pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, by_default: bool) {
     let earlier = stored.map_or(by_default && has_debezium_class(properties), is_chosen);
     match given(properties).unwrap_or(earlier) {
@@ -49,12 +53,13 @@ pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, b
     };
 }
 
-/// Adds the choice to a fingerprint, which is stored with each offset and so outlives the connector.
+/// Appends a suffix to a configuration fingerprint if `debezium.defaults` is true. The fingerprint
+/// is stored with each offset, so the choice outlives the connector.
 pub(crate) fn marked(fingerprint: String, config: &Config) -> String {
     if config.flag(DEBEZIUM_DEFAULTS) { fingerprint + MARK } else { fingerprint }
 }
 
-/// Returns the choice under which an offset with this fingerprint was stored.
+/// Returns true if an offset with this fingerprint was stored with Debezium's defaults in effect.
 pub(crate) fn is_marked(fingerprint: &str) -> bool {
     fingerprint.ends_with(MARK)
 }
@@ -66,12 +71,14 @@ pub(crate) fn as_given(stored: &Properties) -> Properties {
     properties
 }
 
-/// Returns the warning for a Debezium class name without the switch.
+/// Returns a warning if the connector has a Debezium class name but does not use Debezium's
+/// defaults.
 pub(crate) fn warning(properties: &Properties) -> Option<&'static str> {
     (has_debezium_class(properties) && !is_chosen(properties)).then_some(DIFFERENCES)
 }
 
-/// Returns the configuration with what the switch implies: the source's defaults and the server's converters.
+/// Returns the configuration with the values that `debezium.defaults=true` implies for unset keys:
+/// the source's Debezium defaults and the server's converters.
 pub(crate) fn with_defaults(
     connector: &dyn SourceConnector,
     properties: &Properties,
@@ -109,7 +116,8 @@ fn is_json(class: &str) -> bool {
     [JSON_CONVERTER, "JsonConverter", "Json"].iter().any(|it| it.eq_ignore_ascii_case(class.trim()))
 }
 
-/// Returns the direct path if the source can write what the converters would.
+/// Decides whether a source's records pass through transforms, through converters only, or directly
+/// to the log. They go directly if the source can itself write the same output as the converters.
 pub(crate) fn path(properties: &Properties) -> RecordPath {
     let is_direct = |role| {
         let is_plain = |(name, value): (String, String)| {
@@ -132,8 +140,9 @@ pub(crate) fn path(properties: &Properties) -> RecordPath {
     }
 }
 
-/// Returns what the source reads itself. It learns only whether converters are named, and on the direct
-/// path whether they write schemas.
+/// Returns the properties that are passed to the source connector itself. Of the converter
+/// settings, the source learns only whether converters are named and, if it encodes its own
+/// records, whether to write schemas.
 pub(crate) fn of_source(properties: &Properties) -> Properties {
     let mut own = without_parts(properties);
     for key in [Role::Key, Role::Value].map(converter_key) {
@@ -149,8 +158,9 @@ pub(crate) fn of_source(properties: &Properties) -> Properties {
     own
 }
 
-/// Returns what the converters and transforms read. Without a converter, records are JSON without schemas.
-/// NULL stays NULL unless the user asks for the default.
+/// Returns the properties from which a source's converters and transforms are built. Without a
+/// converter, records are JSON without schemas. NULL stays NULL unless the user asks for the
+/// column's default.
 pub(crate) fn of_conversion(properties: &Properties) -> Properties {
     let mut all = properties.clone();
     for key in [Role::Key, Role::Value].map(converter_key) {
@@ -162,7 +172,8 @@ pub(crate) fn of_conversion(properties: &Properties) -> Properties {
     keeping_nulls(all)
 }
 
-/// Returns what the converters and transforms of a sink read, if it keeps NULL.
+/// Returns the properties for the converters and transforms of a sink that preserves NULL. Unless
+/// configured otherwise, they then do not replace NULL with a field's default value.
 pub(crate) fn of_sink(properties: &Properties, defaults: &super::DefaultConverters) -> Properties {
     let mut all = properties.clone();
     for (role, default) in [(Role::Key, &defaults.key), (Role::Value, &defaults.value)] {

@@ -36,7 +36,8 @@ pub(crate) fn internal(topics: &Topics) -> Option<&str> {
     written(topics).find(|topic| topic.starts_with(RESERVED)).map(String::as_str)
 }
 
-/// Returns the problem of a topic name that the log or the command line cannot use.
+/// Returns a problem if one of a connector's topic names is internal or begins with a hyphen, which
+/// the command line reads as an option.
 pub(crate) fn unusable(topics: &Topics) -> Option<Problem> {
     let topic = written(topics).find(|topic| topic.starts_with('-') || is_internal(topic))?;
     let rule = "a connector's topics must not begin with a hyphen or be internal";
@@ -60,7 +61,7 @@ fn written(topics: &Topics) -> impl Iterator<Item = &String> {
     prefix.into_iter().chain(topics.routing.named()).chain(beside(topics))
 }
 
-/// Returns the schema topic and the side topics.
+/// Returns the names of a source's auxiliary topics: its schema topic and its side topics.
 fn beside(topics: &Topics) -> impl Iterator<Item = &String> {
     topics.schema.iter().chain(topics.side.iter().map(|side| &side.name))
 }
@@ -109,8 +110,8 @@ fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
     written(theirs).find(meets).cloned()
 }
 
-/// Returns the connector among `others` that already holds one of the `wanted` claims, and that
-/// claim.
+/// Returns the connector among `others` that already claims one of the exclusive resources in
+/// `wanted`, and that claim.
 pub(crate) fn claimed<'a>(
     wanted: &[Claim],
     mut others: impl Iterator<Item = (&'a str, &'a [Claim])>,

@@ -20,7 +20,8 @@ const LONG_LIST: usize = 1000;
 /// The number of problems that a response lists.
 const MAX_PROBLEMS: usize = 100;
 
-/// The number of characters that a problem shows of its key, and of its message.
+/// Maximum number of characters of a key that a problem shows. The next constant limits the
+/// message.
 const KEY_CHARS: usize = 300;
 const MESSAGE_CHARS: usize = 4000;
 

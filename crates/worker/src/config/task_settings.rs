@@ -36,9 +36,10 @@ pub(crate) struct TaskSettings {
     pub(crate) exactly_once: ExactlyOnceRequirement,
     /// The delivery guarantee in effect.
     pub(crate) delivery: Delivery,
-    /// The trail's `retention.ms`, as text.
+    /// The `retention.ms` of the trail (the single topic with all of a source's changes), as text.
     pub(crate) retention_ms: String,
-    /// The trail's `retention.bytes`, as text.
+    /// The `retention.bytes` of the trail (the single topic with all of a source's changes), as
+    /// text.
     pub(crate) retention_bytes: String,
     /// Settings for creating the topics that the connector writes.
     pub(crate) creation: TopicCreation,

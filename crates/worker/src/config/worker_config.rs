@@ -49,8 +49,8 @@ pub enum ExactlyOnceSupport {
     /// At-least-once delivery.
     #[default]
     Disabled,
-    /// At-least-once delivery, but previous tasks are fenced, for the workers of the group that
-    /// have already enabled exactly-once.
+    /// At-least-once delivery, but a connector's previous tasks are still fenced. Other workers of
+    /// the group that have already enabled exactly-once rely on that.
     Preparing,
     /// Records and offsets are written in one transaction.
     Enabled,

@@ -17,15 +17,17 @@ pub(crate) enum Change {
     Put(Declaration, Mark),
     /// Delete a connector whose file was removed.
     Delete(String),
-    /// Remove the mark of a connector that no file defines, and that was created elsewhere or is
-    /// already deleted.
+    /// Stop recording a connector as managed by a file. Applies if no file defines the connector
+    /// any more, and it was created elsewhere or is already deleted.
     Release(String),
 }
 
 /// Returns the changes that make the connectors match the files. Deletions come first, so that
-/// their topics and resources are free. A file counts as removed after two scans have not found it.
-/// It never does while the folder is empty, which may be an unmounted volume. The mark of an
-/// already deleted connector is removed immediately.
+/// their topics and resources are free.
+///
+/// A file counts as removed after two scans have not found it, but never while the folder is empty,
+/// which may be an unmounted volume. An already deleted connector immediately stops being recorded
+/// as managed by a file.
 pub(crate) fn changes(
     configs: &ConfigState,
     before: Option<&FolderScan>,

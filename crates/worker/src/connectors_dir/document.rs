@@ -29,7 +29,8 @@ fn entry(line: usize, path: Vec<String>, value: Result<String, &'static str>) ->
     Entry { line, path, value, lost_backslash: false }
 }
 
-/// Returns the path of a member. The limits keep the flat form of a file small.
+/// Returns `path` extended by `key`. Fails if the path is too deep or too long, which keeps the
+/// flattened keys of a file small.
 fn below(path: &[String], key: String, line: usize) -> Result<Vec<String>, String> {
     if path.len() >= MAX_DEPTH || path.concat().len() + key.len() > MAX_KEY_BYTES {
         return Err(format!(

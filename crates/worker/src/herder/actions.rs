@@ -163,8 +163,8 @@ fn unknown(connector: &str, kind: &str, name: &str) -> Refusal {
     Refusal::Unknown(ResourceKind::Order, format!("Connector {connector} has no {kind} {name}"))
 }
 
-/// Rewrites an error that occurred after the connector was stopped, so that it does not claim that
-/// nothing changed.
+/// Rewrites an error that occurred after the connector was stopped, so that the message does not
+/// claim that nothing changed.
 fn after_stop(name: &str, refusal: Refusal) -> Refusal {
     let name = shell_word(name);
     let kept = format!(

@@ -98,8 +98,8 @@ impl Herder {
         self.put(name, target, admitted).await
     }
 
-    /// Creates or updates a connector from its file. The mark is written first, so that a crash in
-    /// between leaves no connector that the folder would never delete.
+    /// Creates or updates a connector from its file. The connector is first recorded as managed by
+    /// the file, so that a crash in between leaves no connector that the folder would never delete.
     ///
     /// # Errors
     /// The configuration is invalid, or the log fails.
@@ -120,7 +120,7 @@ impl Herder {
         }
     }
 
-    /// Records which file manages a connector. `None` removes the mark.
+    /// Records which file manages a connector. `None` records that no file does.
     ///
     /// # Errors
     /// The log fails.
@@ -323,7 +323,8 @@ impl Herder {
     }
 }
 
-/// Rejects names that other parts cannot address. Connectors that earlier releases stored keep them.
+/// Rejects a new connector's name or topic names if commands, URLs or error messages cannot handle
+/// them. Connectors that earlier releases stored keep their names.
 fn check_new_names(Plan { name, topics, .. }: &Plan) -> Result<(), Refusal> {
     if let Some(problem) = topics.as_ref().and_then(ownership::unusable) {
         return Err(Refusal::Invalid(vec![problem]));

@@ -227,7 +227,8 @@ impl ConnectorRunner {
         }
     }
 
-    /// Adopts a new portion. Reports UNASSIGNED if the connector instance was revoked.
+    /// Adopts a new assignment of the connector's parts to this worker. Reports UNASSIGNED if the
+    /// connector instance was revoked.
     async fn take(&mut self, portion: Portion) {
         if self.portion.has_connector() && !portion.has_connector() {
             self.stand(State::Unassigned, None, LEFT).await;
@@ -280,7 +281,7 @@ impl ConnectorRunner {
         self.status.send_modify(|status| status.held = None);
     }
 
-    /// Logs the warnings about its configuration once.
+    /// Logs the warnings about the connector's configuration once.
     fn warn_of(&mut self, warnings: Vec<String>) {
         if self.portion.has_connector() && self.warnings != warnings {
             warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

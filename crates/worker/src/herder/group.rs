@@ -187,7 +187,7 @@ impl Herder {
         self.close_journals().await;
     }
 
-    /// Closes the journals, whose writers hold an expired lease.
+    /// Closes the writers of state records and active topics, which hold an expired lease.
     async fn close_journals(&self) {
         self.shared.journal.close().await;
         self.shared.active_topics.close().await;

@@ -15,7 +15,7 @@ use crate::status::{RemoteStatus, State, Whereabouts};
 /// Time for which the result of a log probe is cached, so that frequent checks add no load.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// Maximum number of tasks in each list.
+/// Maximum number of tasks in each list of the health report, such as the list of failed tasks.
 const NAMED: usize = 100;
 
 /// The time and result of the last probe of the log.

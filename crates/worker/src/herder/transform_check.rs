@@ -11,7 +11,8 @@ use super::Herder;
 use crate::plan::SinkPipeline;
 use crate::task::sink::log_record;
 
-/// The trial is best effort. The running task finds the same problems, only later.
+/// Timeout for trying a sink's transforms on existing records. The trial is best effort: the
+/// running task finds the same problems, only later.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 const PARTITIONS: usize = 32;
@@ -19,7 +20,8 @@ const RECORDS_PER_PARTITION: i64 = 200;
 const FETCH_BYTES: u32 = 256 << 10;
 
 impl Herder {
-    /// Leaves the warnings of the trial in the pipeline's transforms.
+    /// Checks a sink's transforms against its converters, and tries them on the newest records of
+    /// its topics. The transforms keep any warnings from the trial.
     ///
     /// # Errors
     /// If a transform can never work, or cannot hide a field of an existing record.

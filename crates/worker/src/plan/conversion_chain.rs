@@ -43,7 +43,8 @@ pub(crate) struct ConversionChain {
     pub(crate) chain: Arc<Chain>,
     /// Removes resolved secrets from error messages.
     redactor: Redactor,
-    /// On a trail, the rows that a gap record replaces if they fail here.
+    /// The rows that an operator allows to be skipped on a trail (a source's single change topic).
+    /// If such a row fails to transform or convert, a gap record replaces it.
     pub(crate) gaps: SkipList,
 }
 
@@ -81,7 +82,8 @@ impl ConversionChain {
         }
     }
 
-    /// Checks the transforms against the converters, which in a sink come first.
+    /// Tells the transforms which kinds of keys and values the converters produce, so that
+    /// mismatches can be reported. In a sink, the converters run before the transforms.
     pub(crate) fn for_sink(mut self) -> Self {
         if let Some(chain) = Arc::get_mut(&mut self.chain) {
             chain.expect_shapes(self.key.shape, self.value.shape);

@@ -14,7 +14,7 @@ use crate::plugins::{Properties, listed, panic_guard, silent};
 use crate::secrets::has_reference;
 
 impl TaskPlan {
-    /// Returns the plan with the current values of its references.
+    /// Returns the plan with its secret references resolved again.
     ///
     /// # Errors
     /// A reference cannot be resolved, or its value is invalid.
@@ -27,7 +27,7 @@ impl TaskPlan {
 }
 
 impl SourcePipeline {
-    /// Returns the source pipeline with the current values of its references.
+    /// Returns the source pipeline with its secret references resolved again.
     ///
     /// # Errors
     /// A reference cannot be resolved, or its value is invalid.
@@ -50,7 +50,7 @@ impl SourcePipeline {
 }
 
 impl SinkPipeline {
-    /// Returns the sink pipeline with the current values of its references.
+    /// Returns the sink pipeline with its secret references resolved again.
     ///
     /// # Errors
     /// A reference cannot be resolved, or its value is invalid.

@@ -322,8 +322,8 @@ fn check_number(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem
     Ok(())
 }
 
-/// Rejects task configurations in which a reference was replaced, because the resolved value would
-/// be stored.
+/// Rejects task configurations in which a secret reference was replaced, because the resolved
+/// secret would be stored.
 fn check_references(given: &Properties, divided: &[Properties]) -> Result<(), Vec<Problem>> {
     let by_reference = given.iter().filter(|(_, value)| has_reference(value));
     let is_kept = |(key, value): &(&String, &String)| {

@@ -73,8 +73,9 @@ pub(crate) fn of_config(
     all
 }
 
-/// The number of client overrides, of transforms and of predicates that are described, and the longest
-/// name. Each adds about 1 kB to the response, whatever its size in the request.
+/// Maximum number of client overrides, of transforms and of predicates whose keys are described.
+/// Each adds about 1 kB to the response, whatever its size in the request. The next constant limits
+/// the length of their names.
 const MAX_DESCRIBED: usize = 100;
 const MAX_NAME_BYTES: usize = 255;
 

@@ -41,7 +41,8 @@ impl ResourceKind {
 const REBALANCING_REMEDY: &str =
     "retry the request in a few seconds; if the error persists, GET /health reports the cause";
 
-/// The `kept` text of a request that was rejected before any change.
+/// The `kept` field (which data is preserved) of the error for a request that was rejected before
+/// any change.
 const UNCHANGED: &str = "everything: nothing was changed";
 
 impl Refusal {

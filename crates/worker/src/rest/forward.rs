@@ -161,8 +161,9 @@ async fn bring(url: &str, tls: &ClientTls, parts: Parts, body: Body) -> Result<R
     send(url, tls, &format!("{}?{query}", literal_path(parts.uri.path())?), request).await
 }
 
-/// Keeps the HTTP client from normalizing a path into that of another connector. The client would
-/// read a backslash as a slash, and remove the segments `.` and `..` however they are encoded.
+/// Escapes backslashes in a path to forward, and rejects the segments `.` and `..`. The HTTP client
+/// would read a backslash as a slash and remove those segments however they are encoded, and so
+/// could address another connector.
 fn literal_path(path: &str) -> Result<String, Refusal> {
     let decoded = path.to_ascii_lowercase().replace("%2e", ".");
     if decoded.split('/').any(|segment| matches!(segment, "." | "..")) {

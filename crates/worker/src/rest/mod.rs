@@ -40,8 +40,8 @@ pub(crate) type App = State<Arc<Herder>>;
 /// A handler's JSON response, or the reason for rejecting the request.
 type Answer = Result<Json<Value>, Refusal>;
 
-/// The authenticated user of a request, which the history of moves records. The server that
-/// authenticates puts it among the request's extensions, which a client cannot set.
+/// The authenticated user of a request, for the history of offset moves. The HTTP server adds this
+/// value to the request's extensions, which a client cannot set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Requester(pub Option<String>);
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{State, Status, error_json};
 use crate::telemetry::TaskMetrics;
 
-/// The code of every cause but a full log.
+/// Error code of a task that is blocked for any reason other than a full log.
 pub(crate) const STANDS_STILL: &str = "TASK_STANDS_STILL";
 
 /// A task is blocked if one operation takes this long. A poll takes 200 ms, and a sync of a busy disk
@@ -22,13 +22,14 @@ const WAITED: SignedDuration = SignedDuration::from_secs(1);
 /// A sink is reported as waiting once its target has confirmed nothing for this long.
 const UNCONFIRMED: SignedDuration = SignedDuration::from_secs(5);
 
-/// The same for a target that has confirmed records before, and so may only be slow.
+/// Replaces `UNCONFIRMED` for a sink whose target has confirmed records before, and so may only be
+/// slow.
 const UNCONFIRMED_AFTER_PROGRESS: SignedDuration = SignedDuration::from_secs(15);
 
-/// The same while a write is being retried.
+/// Replaces `UNCONFIRMED` while the sink is retrying a write.
 const UNCONFIRMED_WHILE_FAILING: SignedDuration = SignedDuration::from_secs(1);
 
-/// A condition that blocks work and has not ended it.
+/// An error that keeps a task from making progress without failing it, and the time it began.
 #[derive(Clone, Debug)]
 pub(crate) struct Blocked {
     pub(crate) cause: ConnectorError,

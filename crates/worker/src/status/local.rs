@@ -14,7 +14,7 @@ use super::remote::RemoteStatus;
 use super::stall::StallDetector;
 use super::state::{State, status_json};
 
-/// The fact that holds a task's warnings, one on each line.
+/// Name of the status fact (a named value) that holds a task's warnings, one on each line.
 const WARNINGS: &str = "warnings";
 
 /// The latest report of the data that a source retains for a connector.
@@ -172,9 +172,10 @@ pub(crate) struct Status {
     pub(crate) state: State,
     /// The error, while the task has failed or is waiting for a retry.
     pub(crate) error: Option<ConnectorError>,
-    /// Set until the task has recovered, so that a lasting error also shows during each short run.
+    /// The task's recent failures. Set until the task has recovered, so that a lasting error also
+    /// shows during each short run.
     pub(crate) restarts: Option<Restarts>,
-    /// One sentence that says whether it makes progress, and if not, why.
+    /// One sentence that says whether the connector or task makes progress, and if not, why.
     pub(crate) activity: String,
     /// Detects that the log has stopped accepting the task's records.
     pub(crate) stall: StallDetector,
@@ -188,7 +189,7 @@ pub(crate) struct Status {
     pub(crate) transforms: Vec<Arc<Chain>>,
     /// The figures behind `activity`, as named values.
     pub(crate) facts: Vec<Fact>,
-    /// The data that the source retains for it. `None` before the first query.
+    /// The data that the source retains for the connector or task. `None` before the first query.
     pub(crate) held: Option<Held>,
     /// The time at which the current state was entered.
     pub(crate) since: Timestamp,

@@ -12,7 +12,8 @@ pub(crate) const CONNECTOR: &str = "connector-";
 pub(crate) const TASK: &str = "task-";
 pub(crate) const COMMIT: &str = "commit-";
 pub(crate) const TARGET: &str = "target-state-";
-/// Key prefix of the marks of connector files. Kafka Connect ignores keys that it does not know.
+/// Key prefix of the records that say which file manages a connector. Kafka Connect ignores keys
+/// that it does not know.
 pub(crate) const DECLARED: &str = "highwater-declared-";
 pub(crate) const RESTART: &str = "restart-connector-";
 /// Key prefix of cluster-wide log level changes.
@@ -93,7 +94,7 @@ pub(crate) fn put_tasks(topic: &str, name: &str, tasks: &[Properties]) -> Vec<Ou
     records
 }
 
-/// Returns the record that stores a connector's mark, or a tombstone for `None`.
+/// Returns the record that stores which file manages a connector, or a tombstone for `None`.
 pub(crate) fn put_mark(topic: &str, name: &str, mark: Option<&Mark>) -> OutgoingRecord {
     record(topic, &format!("{DECLARED}{name}"), mark.map(Mark::value).as_ref())
 }

@@ -54,7 +54,7 @@ pub(crate) struct ConfigState {
     tasks: BTreeMap<String, TaskConfigs>,
     /// The task count of each connector's last fencing.
     fenced: BTreeMap<String, u32>,
-    /// The marks of the connectors that files manage.
+    /// The file that manages each file-defined connector, by connector name.
     marks: BTreeMap<String, Mark>,
     /// Connectors whose tasks changed since the last fencing, so that their previous tasks must
     /// still be fenced.
@@ -100,12 +100,12 @@ impl ConfigState {
         &self.fenced
     }
 
-    /// Returns the marks of all connectors that files manage.
+    /// Returns the file that manages each file-defined connector, by connector name.
     pub(crate) const fn marks(&self) -> &BTreeMap<String, Mark> {
         &self.marks
     }
 
-    /// Returns a connector's mark, if a file manages it.
+    /// Returns which file manages a connector, if any does.
     pub(crate) fn mark(&self, name: &str) -> Option<&Mark> {
         self.marks.get(name)
     }

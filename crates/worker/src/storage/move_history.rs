@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{OffsetTopics, offset_store};
 
-/// The number of moves that are kept for each connector.
+/// Number of offset moves that the history keeps for each connector.
 const KEPT_MOVES: u64 = 50;
 
-/// The only field of the record. It holds JSON text, because an offset must be flat.
+/// Name of the only field in a history record. The field holds JSON text, because the record is
+/// stored as an offset, which must be flat.
 const FIELD: &str = "move";
 
 /// One change of a connector's offsets by an operator.

@@ -20,7 +20,8 @@ pub(crate) struct OffsetTopics {
     own: OffsetStore,
     /// The separate topics by name, opened on first use. A connector has at most one.
     named: Mutex<BTreeMap<String, Arc<OffsetStore>>>,
-    /// Held while a plan is applied, which stops and resumes its connector in several steps.
+    /// Lock that is held while an offset move is applied, which stops and resumes the connector in
+    /// several steps.
     pub(crate) moving: Mutex<()>,
 }
 

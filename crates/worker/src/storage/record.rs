@@ -8,7 +8,7 @@ use crate::config::ProducerSettings;
 /// Maximum size of a state record. It allows for a configuration with a large certificate.
 const MAX_RECORD_BYTES: usize = 4 << 20;
 
-/// Returns a journal for writing state records.
+/// Returns a writer (`Journal`) for state records.
 pub(crate) fn journal(cluster: &Cluster) -> Journal {
     let cluster = cluster.clone();
     Journal::new(move || cluster.writer(ProducerSettings::up_to(MAX_RECORD_BYTES), None))

@@ -2,10 +2,11 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
 
-/// A remedy with one of these has a command that starts the task again, or that prints one.
+/// Substrings which show that a remedy already has a command that restarts the task, or a command
+/// that prints such a command.
 const STARTS: [&str; 3] = ["highwater connector ", " --dry-run", " --resume"];
 
-/// Returns the error with a remedy that ends the failure. A failed task does not notice a fix at its
+/// Rewrites an error's remedy for a task that has failed. Such a task does not notice a fix at its
 /// source, so the remedy must include the restart and must not promise a retry.
 pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Backoff {

@@ -99,7 +99,8 @@ pub(crate) fn spawn(
     (TaskHandle { wish, status: seen }, ended)
 }
 
-/// Keeps a sink's lag known between its runs. Ends with the runner.
+/// Periodically measures a sink's lag while its poll loop does not, such as between runs. Ends with
+/// the runner.
 async fn probe_lag(
     mut wishes: watch::Receiver<TaskCommand>,
     shared: Arc<Shared>,

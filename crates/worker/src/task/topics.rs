@@ -9,7 +9,7 @@ use highwater_kafka::Admin;
 use crate::config::{TopicCreation, ownership};
 use crate::storage::{UsedTopics, log_error, topics};
 
-/// The topic settings that determine whether it accepts a record.
+/// The settings that determine whether a topic accepts a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TopicFacts {
     /// The topic's `max.message.bytes`, if the broker reports it.
@@ -58,7 +58,8 @@ impl TaskTopics {
         self
     }
 
-    /// Returns the result of [`Self::ready`] if that would have nothing to do.
+    /// Returns a topic's cached settings if it needs no preparation. With `None`, the caller must
+    /// use [`Self::ready`].
     pub(crate) fn prepared(&mut self, topic: &Arc<str>) -> Option<TopicFacts> {
         if self.used.as_ref().is_some_and(UsedTopics::is_reset) {
             return None;

@@ -92,11 +92,12 @@ pub(crate) struct Move {
 /// continue across restarts of the task.
 #[derive(Debug, Default)]
 pub(crate) struct TargetWait {
-    /// Records have waited since then, and the target has confirmed none.
+    /// The time since which records have waited without the target confirming any.
     pub(crate) unconfirmed_since: Level,
-    /// The same, except that other work of the target and waits that the sink chose restart it.
+    /// Like `unconfirmed_since`, but reset when the target does other work or the sink chooses to
+    /// wait.
     pub(crate) stalled_since: Level,
-    /// One record has been retried since then. The target may be confirming others.
+    /// The time since which the same record has been retried. The target may be confirming others.
     pub(crate) stuck_since: Level,
     /// Whether the sink is retrying a write.
     pub(crate) is_failing: AtomicBool,
@@ -173,7 +174,8 @@ pub(crate) struct TaskMetrics {
 }
 
 impl TaskMetrics {
-    /// Records were acknowledged, or confirmed, just now.
+    /// Counts records that were just acknowledged or confirmed, and updates the time of the last
+    /// record.
     pub(crate) fn moved_on(&self, records: usize) {
         if records > 0 {
             self.records.add(records);
@@ -202,7 +204,8 @@ impl TaskMetrics {
         }
     }
 
-    /// Resets the gauges that only a run knows. The lag probe keeps a sink's lag up to date.
+    /// Resets the gauges that are valid only while the task runs. A sink's lag is kept, because the
+    /// lag probe updates it.
     pub(crate) fn run_ended(&self) {
         if !self.is_sink.load(Ordering::Relaxed) {
             self.lag.set(None);

@@ -8,7 +8,8 @@ use highwater_protocol::{
 /// The first version in which a client names its software (KIP-511).
 const NAMED_SINCE: i16 = 3;
 
-/// Clients use transaction protocol version 2 only if this feature has that level (KIP-890).
+/// Name of the feature that advertises the transaction protocol version. Clients use protocol
+/// version 2 only if the feature's level is 2 (KIP-890).
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_LEVEL: i16 = 2;
 

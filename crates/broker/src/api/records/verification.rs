@@ -30,7 +30,8 @@ pub(super) struct Claim<'a> {
     pub(super) transactional_id: Option<&'a str>,
     pub(super) topic: &'a str,
     pub(super) index: i32,
-    /// The error of [`add_partitions`].
+    /// The error returned by [`add_partitions`], if adding the partitions to the transaction
+    /// failed.
     pub(super) not_added: Option<ErrorCode>,
 }
 
@@ -88,7 +89,8 @@ pub(super) fn options(
     Ok(AppendOptions { now_ms: now_ms(), origin })
 }
 
-/// From version 12 each transaction starts at sequence 0, so an unknown producer cannot start anywhere else.
+/// Rejects a transactional batch from an unknown producer unless it starts at sequence 0. Applies
+/// from Produce version 12, in which each transaction starts at sequence 0.
 pub(super) fn check_first_sequence(
     version: i16,
     partition: &Partition,

@@ -9,7 +9,7 @@ use super::layout::Step::{
 pub(super) struct Api {
     pub(super) key: i16,
     pub(super) name: &'static str,
-    /// The newest version whose format is known.
+    /// The newest version of the API whose wire format is known.
     pub(super) newest: i16,
     pub(super) flexible_from: i16,
     pub(super) error: Error,
@@ -23,15 +23,16 @@ pub(super) struct Error {
     pub(super) message: &'static str,
 }
 
-/// Kafka's code when it has no authorizer.
+/// The error for ACL requests. Kafka returns the same code when it has no authorizer.
 const NO_ACLS: Error = Error {
     code: 54,
     name: "SECURITY_DISABLED",
     message: "Highwater has no ACLs; manage permissions with `highwater user`",
 };
-/// Kafka's code when it has no secret key for tokens. These responses have no message.
+/// The error that Kafka returns when it has no secret key for delegation tokens. The message is
+/// empty, because these responses have no field for it.
 const NO_TOKENS: Error = Error { code: 61, name: "DELEGATION_TOKEN_AUTH_DISABLED", message: "" };
-/// Kafka's code for a feature that is disabled.
+/// The general error for an unsupported API. Kafka returns the same code for a disabled feature.
 const NO_API: Error =
     Error { code: 35, name: "UNSUPPORTED_VERSION", message: "Highwater does not support this API" };
 const NO_SCRAM: Error =
@@ -39,7 +40,7 @@ const NO_SCRAM: Error =
 
 const THROTTLE: Step = Zero(4);
 const NULL_STRUCT: Step = Literal(&[0xff]);
-/// Authorized operations that were not computed.
+/// Writes the value of an authorized-operations field that means "not computed" (`i32::MIN`).
 const NO_OPERATIONS: Step = Literal(&[0x80, 0, 0, 0]);
 /// Reads an ACL or an ACL filter.
 const ACL: Step =
@@ -50,17 +51,17 @@ const WITH_ARRAY: &[Step] = &[THROTTLE, Code, Message, EmptyArray];
 const CODE_AND_ARRAY: &[Step] = &[THROTTLE, Code, EmptyArray];
 const HEARTBEAT: &[Step] = &[THROTTLE, Code, Message, NullString, Zero(8), NULL_STRUCT];
 
-/// Answers each structure of a request's array with one entry.
+/// Builds a step that writes one response entry for each structure in an array of the request.
 macro_rules! each {
     ($($step:expr),*) => { Array(&[ForEach(&[Entry(&[$($step),*])])]) };
 }
 
-/// Answers each value of a request's array with one entry.
+/// Builds a step that writes one response entry for each plain value in an array of the request.
 macro_rules! each_value {
     ($($step:expr),*) => { Array(&[ForEachValue(&[Entry(&[$($step),*])])]) };
 }
 
-/// Answers each partition of a request for a share group's state.
+/// Builds the steps that return the error for each partition in a share group state request.
 macro_rules! share_state {
     ($($step:expr),*) => { &[SkipString, each![Echo(16), each![Echo(4), Code, Message $(, $step)*]]] };
 }
@@ -80,7 +81,8 @@ const fn api(
     Api { key, name, newest, flexible_from, error, steps }
 }
 
-/// Key, name, newest version, first flexible version, error and format.
+/// The unsupported APIs that get an error response. Each row gives the API key, name, newest
+/// version, first flexible version, error and response format.
 #[rustfmt::skip]
 pub(super) const APIS: &[Api] = &[
     api(29, "DescribeAcls", 3, 2, NO_ACLS, WITH_ARRAY),

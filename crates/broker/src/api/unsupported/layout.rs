@@ -5,7 +5,8 @@ use super::apis::Api;
 /// Maximum size of a response. An entry of a response can be much larger than that of its request.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
-/// One step. A request is read only as far as its response needs it.
+/// An instruction for building an error response: it reads from the request, writes to the
+/// response, or both. A request is read only as far as its response needs.
 #[derive(Clone, Copy)]
 pub(super) enum Step {
     /// Writes the error code.
@@ -129,7 +130,8 @@ impl<'a> Codec<'a> {
         Some(taken)
     }
 
-    /// Reads a length that has `width` bytes unless it is compact. Null counts as empty.
+    /// Reads a length prefix: a varint in flexible versions, and otherwise `width` bytes. Null
+    /// counts as length 0.
     fn length(&mut self, width: usize) -> Option<usize> {
         let length = if self.flexible {
             self.varint()?.saturating_sub(1)

@@ -224,7 +224,8 @@ async fn delete_before(client: &mut Client, topic: &str, offset: i64) -> (ErrorC
     (answer.error_code, answer.low_watermark)
 }
 
-/// Other settings could silently lose coordinator state.
+/// Changes to settings such as `cleanup.policy` or `retention.ms` are rejected, because they could
+/// silently lose coordinator state.
 #[tokio::test]
 async fn coordinator_topics_reject_unsafe_changes() {
     let server = Server::start().await;

@@ -67,7 +67,8 @@ impl Group {
         }
     }
 
-    /// Returns the number of pending member ids if the request needs a new id, and otherwise 0.
+    /// Returns the number of pending member ids that count against the group's size limit for this
+    /// join: all of them if `member_id` is empty, and none otherwise.
     fn fresh_pending(&self, member_id: &str) -> usize {
         if member_id.is_empty() { self.pending.len() } else { 0 }
     }

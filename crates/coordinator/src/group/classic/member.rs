@@ -33,8 +33,8 @@ pub(crate) struct Member {
     pub(crate) syncing: Option<Ticket>,
     /// True until the member's first generation starts.
     pub(crate) is_new: bool,
-    /// Tick at which the session expires. `None` if that tick passed while a waiting request kept
-    /// the member alive.
+    /// Session expiry time, in milliseconds on the monotonic clock. `None` if that time passed
+    /// while a waiting request kept the member alive.
     pub(crate) expires_at: Option<i64>,
 }
 

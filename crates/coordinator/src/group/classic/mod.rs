@@ -55,15 +55,17 @@ pub(crate) struct Group {
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
     pub(crate) members: BTreeMap<String, Member>,
-    /// Member ids that were issued but not yet used, with their expiry ticks.
+    /// Member ids that were issued but not yet used, with their expiry times on the monotonic
+    /// clock.
     pub(crate) pending: BTreeMap<String, i64>,
     /// Members of this generation that have not yet sent SyncGroup.
     pub(crate) unsynced: BTreeSet<String>,
     /// Topics to which the consumers subscribe; `None` if unknown.
     pub(crate) subscribed: Option<BTreeSet<String>>,
-    /// Tick at which the join phase ends without the members that have not rejoined.
+    /// Monotonic time in milliseconds at which the join phase ends without the members that have
+    /// not rejoined.
     pub(crate) join_deadline: Option<i64>,
-    /// Tick at which members that have not sent SyncGroup are removed.
+    /// Monotonic time in milliseconds at which members that have not sent SyncGroup are removed.
     pub(crate) sync_deadline: Option<i64>,
     /// Remaining extension of the initial rebalance delay, in milliseconds; `None` outside that
     /// delay.
@@ -421,7 +423,7 @@ impl Group {
         after > settings.max_group_bytes
     }
 
-    /// Returns the earliest tick at which a timeout may expire.
+    /// Returns the earliest monotonic time, in milliseconds, at which a timeout may expire.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let sessions = self.members.values().filter_map(|member| member.expires_at);
         let pending = self.pending.values().copied();

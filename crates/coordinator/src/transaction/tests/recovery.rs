@@ -102,7 +102,8 @@ async fn decided_transaction_is_completed_after_a_crash() {
     }
 }
 
-/// The same crash in protocol version 2, also at the last epoch of a producer id.
+/// The coordinator crashes after it stores a commit decision, under transaction protocol version 2.
+/// The test also covers the last epoch of a producer id, where the commit assigns a new id.
 #[tokio::test]
 async fn a_retried_commit_gets_the_same_producer_after_each_crash() {
     let commit = TransactionResult::Commit;

@@ -47,7 +47,8 @@ pub(super) async fn run(
     }
 }
 
-/// Returns when the connector fails. Without this, a failure would look like an idle database.
+/// Watches the connector, and returns its error once it fails. Without this watch, a failure would
+/// look like an idle database.
 pub(crate) async fn supervise(api: &Api, name: &str) -> CliError {
     let (watch, mut printed) = (Watch::new(api, name), HashSet::new());
     loop {

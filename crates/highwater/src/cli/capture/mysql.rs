@@ -8,7 +8,7 @@ use super::plan::pattern;
 
 pub(super) const DATABASES: &str = "database.include.list";
 
-/// Returns the keys of the connection and the database.
+/// Returns the connector settings that connect to the URL's server and select its database.
 pub(super) fn connection(
     url: &DatabaseUrl,
     environment: &dyn Fn(&str) -> Option<String>,
@@ -18,7 +18,8 @@ pub(super) fn connection(
     Ok(keys)
 }
 
-/// Returns the lists that select these tables. A name without a database means the URL's.
+/// Returns the database and table include lists that select `tables`. A table name without a
+/// database belongs to `database`.
 pub(super) fn lists(database: &str, tables: &[String]) -> [String; 2] {
     let split = |table: &String| {
         let table = table.trim();

@@ -6,7 +6,8 @@ pub(super) use highwater_database::postgres::url_keys as connection;
 
 use super::plan::pattern;
 
-/// Returns the keys of a new connector that follow from its name.
+/// Returns a new connector's class, and its slot and publication names, which are derived from
+/// `name`.
 pub(super) fn identity(name: &str) -> BTreeMap<String, String> {
     // The defaults are Debezium's, and a second connector would collide with them.
     let own = format!("highwater_{}", name.to_ascii_lowercase().replace(['-', '.'], "_"));

@@ -61,7 +61,7 @@ fn property_value(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// Returns the keys of the connection and the database.
+/// Returns the connector settings that connect to the URL's server and select its database.
 pub(super) fn connection(
     url: &DatabaseUrl,
     environment: &dyn Fn(&str) -> Option<String>,

@@ -13,7 +13,8 @@ use crate::output::{self, Report, shell_word};
 /// Time for which a started task is still watched, because its first read can fail.
 const STABLE: Duration = Duration::from_millis(500);
 
-/// Another worker's status has no time, so it counts as new after this delay.
+/// Time after which an unchanged status from another worker is accepted as current. Such a status
+/// has no timestamp to show whether it predates the command.
 const REMOTE_DELAY: Duration = Duration::from_secs(3);
 
 /// A watch on one connector that distinguishes the tasks' new states from their states before the
@@ -21,8 +22,8 @@ const REMOTE_DELAY: Duration = Duration::from_secs(3);
 pub(crate) struct Watch<'a> {
     api: &'a Api,
     name: &'a str,
-    /// The states from before the change. The watch does not settle while a task or the connector
-    /// still has one of them.
+    /// The states of the connector and its tasks from before the change. The wait continues while
+    /// any of them still reports its old state.
     stale: Vec<Value>,
     timeout: Duration,
     /// Time for which a task that is being retried is watched.

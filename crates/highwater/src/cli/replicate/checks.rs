@@ -21,7 +21,8 @@ pub(super) const OFFSETS: &str = "highwater_offsets";
 pub(super) struct Setup<'a> {
     /// The source connector's configuration.
     pub(super) config: &'a Value,
-    /// Its earlier configuration, if the sink has written the tables that it selects.
+    /// The source connector's previous configuration. Set only if the sink has already written the
+    /// tables that this configuration selects.
     pub(super) earlier: Option<&'a Value>,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
@@ -141,7 +142,8 @@ pub(super) async fn target(
     Ok(tables)
 }
 
-/// Returns true if the source is a physical standby, and the target has the same origin.
+/// Returns true if the source is a PostgreSQL physical standby with the same system identifier as
+/// the target.
 async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
     let sql = "SELECT system_identifier FROM pg_control_system()";
     if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
@@ -221,7 +223,8 @@ async fn postgres_lacks(
     Ok((target.value(&sql).await? != "t").then_some(grant))
 }
 
-/// As [`postgres_lacks`]. Preparing a statement checks its privileges, including those of roles.
+/// Returns the missing MySQL privileges, as [`postgres_lacks`] does for PostgreSQL. Probes by
+/// preparing statements, which checks privileges, including those granted through roles.
 async fn mysql_lacks(target: &mut Database, table: &TableName, exists: bool) -> Option<String> {
     let (engine, name) = (target.engine, table.quoted(target.engine));
     let mut statements =

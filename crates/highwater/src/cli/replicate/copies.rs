@@ -18,7 +18,7 @@ use crate::record_text::printable;
 /// The table in which the sink lists the tables that it has written.
 const TABLES: &str = "highwater_tables";
 
-/// The defect of a copy that was dropped, and has had no complete snapshot since.
+/// The `defect` value of a target table that was dropped and has had no complete snapshot since.
 const DROPPED: &str = "dropped";
 
 /// Time allowed for a running sink to notice that its checkpoint is gone.
@@ -30,7 +30,7 @@ pub(super) enum TargetState {
     Complete,
     /// The target was restored, and the sink has yet to apply records again.
     Behind,
-    /// A snapshot was requested.
+    /// A snapshot was requested to fill the target's tables again.
     Refilling,
 }
 
@@ -40,7 +40,7 @@ struct Expected {
     is_missing: bool,
     /// Whether the sink has listed it as written.
     is_written: bool,
-    /// The reason that its copy differs, as the sink has stored it.
+    /// The reason why the target table differs from the source table, as recorded by the sink.
     defect: Option<String>,
 }
 
@@ -58,7 +58,8 @@ impl<'a> Copies<'a> {
         Self { target, configs, has_refilled: false, lost_since: None }
     }
 
-    /// Compares the target with the sink's `offset`. It requests at most one snapshot.
+    /// Checks that the target has reached the sink's `offset` and has all expected tables. Requests
+    /// a snapshot, at most once, if tables or the checkpoint are lost.
     pub(super) async fn check(
         &mut self,
         api: &Api,
@@ -197,7 +198,8 @@ impl<'a> Copies<'a> {
     }
 }
 
-/// Returns columns of a sink's rows in one of its own tables. A dropped table has no rows.
+/// Reads `columns` from this sink's rows in one of its bookkeeping tables in the target. Returns no
+/// rows if the table does not exist.
 async fn own_rows(
     target: &mut Database,
     sink: &str,

@@ -160,7 +160,7 @@ pub(super) struct Goal<'a> {
     copies: Copies<'a>,
     /// The end of the source's log after the snapshots.
     log_end: Option<(u64, u64)>,
-    /// The end of the trail after the connector had stored that position.
+    /// The trail's end offset, read after the source connector had stored the position `log_end`.
     trail_end: Option<u64>,
 }
 
@@ -186,7 +186,8 @@ impl<'a> Goal<'a> {
         Ok(verdict == TargetState::Complete)
     }
 
-    /// Returns true once the offsets of both connectors have passed their positions.
+    /// Returns true once the source connector's offset has reached `log_end` and the sink's offset
+    /// has reached `trail_end`.
     async fn is_committed(
         &mut self,
         api: &Api,

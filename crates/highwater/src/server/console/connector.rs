@@ -111,7 +111,8 @@ pub(super) async fn act(visit: Visit) -> Page {
     }
 }
 
-/// Returns the target of a move. Its fields are text, as the routes require.
+/// Builds the request body for an offset move from the form's `to` and `partition` fields. The
+/// values are strings, as the routes require.
 fn target(visit: &Visit) -> Value {
     let mut target = json!({ "to": visit.field("to").trim() });
     if let Ok(Value::Object(partition)) = serde_json::from_str(visit.field("partition")) {

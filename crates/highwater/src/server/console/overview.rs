@@ -16,7 +16,8 @@ use crate::security::{sees_all_parts, sees_row_data};
 /// content.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
-/// The latest content of the whole server's overview, without and with the row data in errors.
+/// A cache of the rendered overview of the whole server. One entry masks the row data in errors,
+/// and the other shows it.
 #[derive(Default)]
 pub(crate) struct SharedOverview([Mutex<Option<Rendered>>; 2]);
 

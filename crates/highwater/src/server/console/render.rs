@@ -71,7 +71,8 @@ pub(super) fn value(json: &Json) -> Value {
     }
 }
 
-/// Renders a template with the members of `data`, and with `frame`. A failure is logged.
+/// Renders a template with the members of `data` and the shared layout data in `frame`. Logs a
+/// failure and returns `None`.
 pub(super) fn html(template: &str, frame: &Json, data: &Json) -> Option<String> {
     let members = data.as_object().into_iter().flatten().map(|(key, it)| (key.as_str(), it));
     let context =

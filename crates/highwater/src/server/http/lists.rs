@@ -6,7 +6,8 @@ use highwater_access::Session;
 
 use crate::security::Listing;
 
-/// Errors are filtered too, because an unhealthy `/health` lists tasks.
+/// Removes the parts of a listing that the user may not see. Server errors are filtered too,
+/// because an unhealthy `/health` response lists tasks.
 pub(super) async fn filter_response(
     response: Response,
     listing: &Listing,

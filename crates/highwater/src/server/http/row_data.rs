@@ -10,11 +10,12 @@ use serde_json::Value;
 
 use crate::security::sees_row_data;
 
-/// Marks a response that holds records, which must not be altered. Its route has checked the grant.
+/// A marker for a response that holds records and must not be filtered. Its route has already
+/// checked the user's grant.
 #[derive(Clone, Copy)]
 pub(crate) struct Verbatim;
 
-/// Resolves the row data marks in every string of `document`.
+/// Shows or hides the marked row data in every string of `document`, according to `is_shown`.
 fn filter(document: &mut Value, is_shown: bool) {
     match document {
         Value::String(text) if text.contains(ROW_DATA_START) => {

@@ -58,7 +58,8 @@ pub(super) struct ConnectorAssessment {
     pub(super) error: Value,
 }
 
-/// Returns the current lag. A source's last measurement is void once its records stop.
+/// Returns the current lag in seconds. A source's last measured lag is ignored once the source
+/// stops delivering records.
 pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Option<f64> {
     let is_current = |lag: &f64| {
         let limit_ms = if *lag < BEHIND_SECONDS { RECENT_MS } else { BUSY_MS };
@@ -69,7 +70,7 @@ pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Optio
     measured.or_else(|| reported.reduce(f64::max))
 }
 
-/// Returns the values that the connector's tasks report for a fact.
+/// Returns each task's value for the entry `name` in the `facts` object of its status.
 pub(super) fn facts<'a>(
     connector: &'a ConnectorSummary,
     name: &'a str,

@@ -69,7 +69,7 @@ async fn server(
     report(&overview, log, &pass)
 }
 
-/// Omits the log, which needs a grant on the cluster.
+/// Returns the overview without the log's status, which needs a grant on the cluster.
 async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,

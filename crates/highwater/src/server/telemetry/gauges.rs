@@ -172,7 +172,8 @@ impl LogGauges {
         }
     }
 
-    /// Sets the series of deleted topics to NaN, which removes them from the output.
+    /// Sets the series of topics that are not in `there` (deleted topics) to NaN, which removes
+    /// those series from the output.
     fn forget(&self, there: BTreeMap<String, i32>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         for (topic, partitions) in shown.iter().filter(|(topic, _)| !there.contains_key(*topic)) {

@@ -59,7 +59,8 @@ const DETAILS: &[&str] = &[
     "/console/streams/stream-#",
 ];
 
-/// A text, the route that decides who sees it, and a list that then has it.
+/// Test cases, each with a text to look for, the route of one resource that decides whether a user
+/// may see the text, and a list route that must then show it.
 const TEXTS: [[&str; 3]; 5] = [
     ["connector-#", "/connectors/connector-#/status", "/connectors"],
     ["setting-#", "/connectors/connector-#/config", "/connectors?expand=info"],
@@ -79,7 +80,8 @@ impl Guarded {
         assert_eq!(sent.0, 201, "{path}: {}", sent.1);
     }
 
-    /// Asks as an open console page does, which may be given another visitor's rendering.
+    /// Sends a GET as a console page's automatic refresh does, which may be answered from another
+    /// user's cached rendering. Returns `None` if access is denied.
     async fn get(&self, user: &str, path: &str) -> Option<String> {
         let login = format!("Bearer {}", self.token(user));
         let headers = [("Authorization", login.as_str()), ("Highwater-Refresh", "1")];

@@ -216,7 +216,8 @@ fn no_later_batch_is_sent_until_a_failed_one_is_retried() {
     assert_eq!(next(&mut queue), None, "the first goes alone");
 }
 
-/// Otherwise the broker could forget the oldest batch and reject its retry as out of order.
+/// The in-flight window must start at the oldest unacknowledged batch, or the broker could forget
+/// that batch and reject its retry as out of order.
 #[test]
 fn window_of_five_starts_at_the_oldest_unacknowledged_batch() {
     let mut queue = queue();

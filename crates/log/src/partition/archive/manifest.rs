@@ -40,7 +40,7 @@ pub(crate) struct PartitionManifest {
     pub(crate) log_start: i64,
     /// The offset after the last record.
     pub(crate) next_offset: i64,
-    /// The compaction point. Gaps between batches below it are not damage.
+    /// The offset below which compaction may have removed batches. Gaps below it are not damage.
     pub(crate) compacted_to: i64,
     /// Leader epochs and their start offsets.
     pub(crate) epochs: Vec<(i32, i64)>,

@@ -162,7 +162,8 @@ pub(crate) fn list(place: &PartitionDir) -> Result<Vec<(i64, FileKind)>, LogErro
 struct ScanOptions {
     /// `index.interval.bytes`.
     interval: u64,
-    /// The compaction point. Gaps between batches are allowed only below it.
+    /// The offset below which compaction may have removed batches. Gaps between batches are allowed
+    /// only below it.
     holes_below: i64,
 }
 

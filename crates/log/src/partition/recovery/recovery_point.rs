@@ -14,10 +14,10 @@ use crate::partition::{Partition, Writer};
 
 const FILE: &str = "recovery-point";
 
-/// Digits of the offset in the file.
+/// Number of digits of the offset in the recovery point file.
 const DIGITS: usize = 20;
 
-/// Minimum interval between writes of the file, in milliseconds.
+/// Minimum interval between writes of the recovery point file, in milliseconds.
 const EVERY_MS: u64 = 1000;
 
 /// The last recovery point written, and the time of the write.

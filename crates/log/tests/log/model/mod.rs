@@ -27,12 +27,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Returns the history that `HW_HISTORY` selects.
+/// Returns the number of the single random test history that `HW_HISTORY` selects, if it is set.
 fn selected() -> Option<u64> {
     highwater_testkit::number("HW_HISTORY")
 }
 
-/// Returns the numbers of the histories to run.
+/// Returns the seeds of the random test histories to run.
 fn histories(count: u32) -> Range<u64> {
     let first = highwater_testkit::seed().wrapping_sub(1) << 32;
     selected().map_or(first..first + u64::from(count), |one| one..one + 1)

@@ -43,7 +43,8 @@ pub struct PartitionModel {
     /// Batches whose append was interrupted or failed partway. The log's last batch may be one of
     /// them.
     pub maybe_stored: Vec<Stored>,
-    /// A log start that a crash interrupted.
+    /// A new log start offset whose update was interrupted by a crash, and may or may not be on
+    /// disk.
     pub maybe_start: Option<i64>,
     /// An earlier log start, and the batches below the new one, which a power loss may restore.
     pub maybe_back: Option<(i64, Vec<Stored>)>,

@@ -21,7 +21,7 @@ use crate::model::partition::{End, PartitionModel};
 
 const DIR: &str = "/data";
 
-/// A key of [`World::partitions`].
+/// A topic name and partition index: the key of [`World::partitions`].
 type At = (String, i32);
 
 pub struct World {

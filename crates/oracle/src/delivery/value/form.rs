@@ -12,7 +12,8 @@ use crate::ColumnLayout;
 use crate::schema::ColumnType;
 use crate::statement::Literal;
 
-/// The form of a column's values, by its type.
+/// The kind of a column's values. It follows from the column's type, and determines how literals
+/// are decoded and written as JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Form {
     /// Text: VARCHAR2, CHAR with its padding, NVARCHAR2, NCHAR, LONG, ROWID, UROWID.
@@ -63,7 +64,7 @@ pub(crate) enum LiteralError {
 }
 
 impl Form {
-    /// Returns the form for a column's type.
+    /// Returns the kind of values that a column's type holds.
     pub fn of(column: &ColumnLayout) -> Self {
         use ColumnType as T;
         match column.column_type() {

@@ -8,10 +8,11 @@ pub const TIMESTAMP_MASK: &str = "SYYYY-MM-DD HH24:MI:SS.FF9";
 /// `NLS_TIMESTAMP_TZ_FORMAT` of every session.
 pub const TIMESTAMP_TZ_MASK: &str = "SYYYY-MM-DD HH24:MI:SS.FF9 TZH:TZM";
 
-/// Follows a value before the year 1, as in PostgreSQL's text.
+/// Suffix of a date before the year 1, as in PostgreSQL's text format.
 pub(super) const BC: &str = " BC";
 
-/// Returns true for the session's mask, and for the same without the sign, which journals of version 0.2.0 hold.
+/// Returns true if `mask` is the expected date or timestamp format, with or without the sign.
+/// Journals written by version 0.2.0 have formats without the sign.
 pub(crate) fn is_mask(mask: &str, expected: &str) -> bool {
     mask == expected || expected.strip_prefix('S') == Some(mask)
 }

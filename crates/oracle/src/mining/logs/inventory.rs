@@ -52,8 +52,9 @@ impl Inventory {
     /// Returns the SCN up to which the redo of all threads is complete, so that a step may end
     /// there.
     ///
-    /// If a log extends beyond the horizon, returns the start of that log. Otherwise the end of the
-    /// range could hide rows in the middle of the log while showing later ones.
+    /// If a log extends beyond the horizon (the first SCN for which some thread's log is not
+    /// listed), returns the start of that log. Otherwise the end of the range could hide rows in
+    /// the middle of the log while showing later ones.
     pub fn settled(&self) -> Scn {
         let beyond = |log: &&RedoLog| log.first < self.horizon && self.horizon < log.next;
         let begins = self.logs().filter(beyond).map(|log| log.first);
@@ -157,8 +158,8 @@ const fn is_purged(log: &RedoLog) -> bool {
 }
 
 /// Returns the logs that end after the cursor. A log that ends exactly at the cursor is reread if
-/// its thread's mark is in it, because it may have been read up to that SCN while it was still
-/// being written.
+/// it contains the thread's last applied address, because it may have been read up to that SCN
+/// while it was still being written.
 fn needed(copies: BTreeMap<u64, &RedoLog>, thread: RedoThread, cursor: &Cursor) -> ThreadLogs {
     let marked = cursor.mark(thread).map(|mark| mark.sequence);
     let is_needed = |log: &&RedoLog| {

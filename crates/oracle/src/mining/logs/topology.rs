@@ -50,8 +50,8 @@ impl Topology {
         self.database.role != Role::Primary
     }
 
-    /// Rejects a mark without a thread if several threads are enabled, because an address is
-    /// meaningless in another thread's log.
+    /// Rejects a stored redo address that names no thread if several threads are enabled, because
+    /// an address is meaningless in another thread's log.
     ///
     /// # Errors
     /// Fails with CDC-5001.

@@ -117,7 +117,8 @@ pub enum End {
 struct Ended {
     end: End,
     chunks: Vec<u64>,
-    /// The points from which a restart must read the transaction while its chunks exist.
+    /// The redo positions from which a restart must reread this transaction, for as long as its
+    /// chunks remain in the journal.
     bounds: Vec<RedoPoint>,
 }
 

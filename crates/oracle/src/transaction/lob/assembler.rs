@@ -127,7 +127,8 @@ impl LobAssembler {
         Some(self.transactions.remove(&key)?.open?.end(row_id))
     }
 
-    /// Returns the start of a transaction's open change, if it may be a change of this row.
+    /// Returns the start of a transaction's open change, if that change may concern the given table
+    /// row.
     pub(crate) fn began(
         &self,
         key: TransactionKey,
@@ -244,8 +245,8 @@ impl Assembly {
         change
     }
 
-    /// Handles a call without a preceding locator. Its row is unknown, so it causes an error if it
-    /// commits.
+    /// Handles a `DBMS_LOB` call without a preceding locator. Its table row is unknown, so the
+    /// change causes an error if it commits.
     fn unlocated(&mut self, mut change: Change) -> Vec<Change> {
         let closed = self.open.take().map(OpenChange::close);
         let why = "a large object call has no preceding locator, so its row is unknown";

@@ -66,7 +66,8 @@ impl OpenChange {
         &self.change.row_id
     }
 
-    /// Returns true if it may be a change of this row.
+    /// Returns true if this change may concern the given table row: the table matches, and the
+    /// ROWID matches or is not yet known.
     pub(crate) fn may_be_of(&self, table: &TableName, row_id: &str) -> bool {
         *self.change.table == *table && (is_placeholder(self.row_id()) || self.row_id() == row_id)
     }

@@ -195,8 +195,9 @@ fn reread_savepoint_rollback_closes_no_later_lob_change() {
     });
 }
 
-/// A row of a dropped object ended a step under the online dictionary, but was not selected when
-/// the step was repeated with a redo dictionary. A late row after it then moved the mark past it.
+/// A row of a dropped object ended a mining step under the online dictionary, but was not selected
+/// when the step was repeated with a redo dictionary. A later row that arrived late then advanced
+/// the thread's greatest applied redo address past that row.
 #[test]
 fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     use Quirk::*;
@@ -277,7 +278,8 @@ fn chunks_after_a_position_without_an_address_are_mined_again() {
     assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
-/// An excluded user's START must not decide about rows without a user: transaction IDs are reused.
+/// The START row of an excluded user must not cause rows without a user to be dropped, because
+/// transaction IDs are reused.
 #[test]
 fn an_excluded_user_hides_no_change_of_another() {
     use Quirk::*;

@@ -153,7 +153,8 @@ fn a_truncate_is_a_record_of_the_trail() {
     assert!(0 < told && told == done, "{told} of {done}");
 }
 
-/// The dictionary has the object under a name that is not captured, so its rows were in no query.
+/// The task must stop if the dictionary lists the table under a new name that is not captured,
+/// because no mining query selected the table's rows.
 #[test]
 fn a_table_that_was_renamed_before_it_was_looked_up_stops_the_task() {
     let rewrite = |row: &mut RedoRow| {

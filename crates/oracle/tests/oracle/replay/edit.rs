@@ -22,7 +22,7 @@ pub(crate) enum Intent {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Edit {
     pub(crate) intent: Intent,
-    /// Distance of the move, as a percentage of the maximum.
+    /// Distance by which the offset's SCN is moved, as a percentage of the maximum.
     pub(crate) reach: u64,
 }
 

@@ -332,8 +332,8 @@ impl Run {
         }
     }
 
-    /// Turns the engine while the database works, and in the last run until it is idle. Returns the
-    /// number of open transactions in the journal.
+    /// Runs the engine's loop while the simulated database works, and in the last run until the
+    /// engine is idle. Returns the number of open transactions in the journal.
     fn turn(
         &self,
         mut engine: Engine<LimitedCollector>,

@@ -38,8 +38,8 @@ impl Wire {
     pub(crate) const SOUND: Self = Self { profile: Profile::V23, faults: Vec::new(), threads: 1 };
 }
 
-/// Routes these plans through the driver. Fault rates are reduced, because one engine call then
-/// makes several simulation calls.
+/// Makes the generated plans connect through the real driver and a protocol server. Fault rates are
+/// reduced, because one engine call then makes several simulation calls.
 pub(crate) fn wired(
     plans: impl Strategy<Value = Plan>,
     threads: u32,
@@ -113,7 +113,8 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
     }
 }
 
-/// In `make test`, each response gets one of the faults. With more cases, each gets all of them.
+/// Injects a fault at each server response in turn. In `make test`, each response gets one of the
+/// faults. With more cases, each gets all of them.
 #[test]
 fn fault_at_any_response_loses_nothing() {
     let whole = Run::of(&short(Profile::V19, Vec::new()));

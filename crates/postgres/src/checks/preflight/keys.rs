@@ -70,7 +70,8 @@ fn own_key(table: &Table) -> Vec<&Attribute> {
     table.columns.iter().filter(|it| table.key.contains(&it.name)).collect()
 }
 
-/// Returns the columns that `message.key.columns` chooses, for the table or the nearest above it.
+/// Returns the key columns that `message.key.columns` names for the table, or else for its nearest
+/// partitioned ancestor that has such a rule.
 fn chosen_key<'a>(
     settings: &Settings,
     inventory: &Inventory,
@@ -161,7 +162,7 @@ pub(super) fn unpublished_choice(
     inventory.outputs().filter_map(finding).take(10)
 }
 
-/// Returns the patterns of column rules that reach no column of a delivered table.
+/// Returns the patterns of column rules that match no column of a delivered table.
 fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTreeSet<&'a str> {
     let rules = &settings.options.columns;
     let qualified = |table: &Table| {
@@ -182,7 +183,7 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
     rules.unmatched(&restricted).into_iter().chain(rules.unmatched_keys(&keyed)).collect()
 }
 
-/// Reports the items of snapshot settings that reach no delivered table.
+/// Reports the items of snapshot settings that match no delivered table.
 pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let rules = &settings.options.snapshot;
     let outputs = inventory.outputs().filter(|_| rules.key().is_some());

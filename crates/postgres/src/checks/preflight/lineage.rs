@@ -11,7 +11,7 @@ use crate::inventory::{Attribute, Inventory, Table};
 use crate::settings::Settings;
 use crate::table_name::{TableName, list};
 
-/// The partitions whose rows carry one root's name.
+/// The partitions that are published under the name of one partitioned table (their root).
 #[derive(Default)]
 struct Partitions<'a> {
     excluded: Vec<&'a TableName>,
@@ -58,9 +58,11 @@ pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), Co
     }
 }
 
-/// Applies [`check`] to a partition that the stream shows. It and its siblings have their ancestors.
+/// Applies [`check`] to a new partition that appears in the stream. The partition and each of its
+/// `siblings` are passed with the names of their ancestors.
 ///
 /// # Errors
+///
 /// As [`check`].
 pub(crate) fn check_new_partition<'a>(
     filter: &Filter,

@@ -60,7 +60,7 @@ pub(crate) fn check_server(
     server_problems(settings, capacity, new_slots).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Returns every setting of the server that prevents such a start.
+/// Returns an error for every server setting that prevents the task from starting.
 pub(crate) fn server_problems(
     settings: &Settings,
     capacity: &Capacity,
@@ -85,7 +85,7 @@ pub(crate) fn server_problems(
     problems
 }
 
-/// Checks what depends on the server being a primary or a standby.
+/// Checks that the server's role (primary or standby) and version support the connector's settings.
 fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(), ConnectorError> {
     if capacity.in_recovery && capacity.version < 160_000 {
         return Err(standby("before PostgreSQL 16, changes can be captured only from the primary"));

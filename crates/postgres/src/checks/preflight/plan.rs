@@ -11,7 +11,8 @@ use crate::inventory::{Inventory, Member, Publication, Table};
 use crate::settings::{Autocreate, Settings};
 use crate::table_name::quoted;
 
-/// Tables in one statement. Each takes a lock, and the server's lock table is shared.
+/// Maximum number of tables in one publication statement. Each table takes a lock, and the server's
+/// lock table is shared.
 const BATCH: usize = 200;
 
 /// The change to make to the publication.

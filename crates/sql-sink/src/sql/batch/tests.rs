@@ -32,7 +32,8 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
     Binding::new(Engine::Postgres, &shape, &Arc::new(table)).unwrap()
 }
 
-/// The second column numbers the change.
+/// Builds an action of the given kind on the row with `key`. The row's second column holds
+/// `number`, which identifies the change.
 fn action(kind: u8, key: u8, other: u8, number: usize) -> Action {
     let row = |key: u8| vec![Cell::Text(key.to_string()), Cell::Text(number.to_string())];
     match kind {

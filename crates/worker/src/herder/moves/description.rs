@@ -11,10 +11,10 @@ use crate::herder::sink_offsets::{OFFSET, PARTITION, TOPIC};
 use crate::plan::Plan;
 use crate::storage::PartitionMove;
 
-/// The most partitions whose offsets are put into words.
+/// Maximum number of partitions whose offsets are described in words.
 const MAX_DESCRIBED: usize = 20;
 
-/// The direction of a move.
+/// The direction in which an operator moves a connector's offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Direction {
     Back,
@@ -36,7 +36,8 @@ impl Direction {
     }
 }
 
-/// Describes the offsets of one connector. It has no source for a sink or an invalid configuration.
+/// Formats and compares the offsets of one connector. Holds the source connector that interprets
+/// them, or `None` for a sink or an invalid configuration.
 pub(super) struct Describer(Option<Arc<dyn SourceConnector>>);
 
 impl Describer {
@@ -52,7 +53,8 @@ impl Describer {
         }
     }
 
-    /// Returns the position of an offset, or else its fields.
+    /// Formats an offset for a message: as a readable position if it has one, or else as its raw
+    /// fields.
     pub(super) fn place(&self, offset: Option<&SourceOffset>) -> String {
         let fields = || offset.map_or_else(|| "no offset".to_owned(), ToString::to_string);
         self.position(offset).unwrap_or_else(fields)
@@ -112,8 +114,9 @@ impl Describer {
         }
     }
 
-    /// Returns `{words, offset, position}` for one side of a move. Every value is a string. The offset
-    /// of several partitions maps each partition to its position.
+    /// Returns `{words, offset, position}` for the offsets before or after a move, as `side`
+    /// selects. Every value is a string. With several partitions, `offset` maps each partition to
+    /// its position.
     pub(super) fn side(
         &self,
         changes: &[PartitionMove],

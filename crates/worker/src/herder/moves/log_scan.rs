@@ -12,17 +12,20 @@ use highwater_connector::{
 use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord, Reader};
 use tokio::time::Instant;
 
-/// The time for the counts of one reader or sink. Other changes and the health check wait for them.
+/// Time limit for counting the records that an offset move affects, per source reader or sink.
+/// Other changes and the health check wait for the counting.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
-/// The offsets that a backward scan reads at a time. Only their identities are kept in memory.
+/// Number of offsets that a backward scan reads at a time. Only the records' identities are kept in
+/// memory.
 const WINDOW: i64 = 8192;
 const FETCH_BYTES: u32 = 1 << 20;
-/// The most restarts and moves that a count looks across in one lane.
+/// Maximum number of restarts and offset moves that a count tracks in one lane (an independently
+/// ordered stream of a source's records).
 const MAX_RUNS: usize = 1000;
 /// The most transactions whose sizes are remembered, which takes about 13 MiB.
 const MAX_TRANSACTIONS: usize = 400_000;
 
-/// A reader with a deadline.
+/// A log reader that counts the records affected by an offset move, and stops at a deadline.
 pub(super) struct LogScan<'a> {
     reader: &'a Reader,
     deadline: Instant,
@@ -85,8 +88,8 @@ impl<'a> LogScan<'a> {
         Ok(if is_whole { RecordCount::Exact(records) } else { out_of_time(records) })
     }
 
-    /// Counts the distinct records of a partition that a source delivers again, newest first. No record
-    /// before offset `floor` is among them.
+    /// Counts the distinct records of a partition that a source would deliver again after an offset
+    /// move. Scans from the newest record back to offset `floor`.
     pub(super) async fn repeats(
         &self,
         (at, floor): (&TopicPartition, i64),
@@ -123,35 +126,39 @@ impl<'a> LogScan<'a> {
 
 type Identity = (String, u64, u32);
 
-/// Consecutive records of one lane and generation: the generation, the lowest and the highest.
+/// A range of consecutive records from one lane (ordered stream) and one generation: the
+/// generation, then the lowest and the highest record identity.
 type Run = (Generation, Identity, Identity);
 
-/// The records of one transaction. A move into a transaction repeats only its later changes, and
-/// numbers them from 0, so generations are compared by how many records they have of it.
+/// The record counts of one source transaction. An offset move into a transaction repeats only its
+/// later changes, and numbers them from 0. Generations are therefore compared by how many of its
+/// records they have.
 struct Transaction {
     counted: u32,
     /// The generation that is being scanned, and its records so far.
     current: (Generation, u32),
 }
 
-/// Counts distinct records, newest first. A restart or a move repeats a range of a lane, so
-/// remembering the ranges is enough to recognize a repeat.
+/// Counts the distinct records that an offset move would deliver again, newest first. Earlier
+/// restarts and moves left duplicates in the log. Each repeated a contiguous range of one lane
+/// (ordered stream), so remembering the ranges is enough to recognize duplicates.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The time of the oldest rewind that has not caught up. The records that it has yet to repeat
-    /// were written before that time.
+    /// The time of the oldest backward move after which the connector has not regained its earlier
+    /// position. The records still to be repeated were written before that time.
     rewound_at_ms: Option<i64>,
     runs: BTreeMap<Option<String>, Vec<Run>>,
-    /// By the hash of a transaction's position.
+    /// The record counts of each source transaction, by the hash of its position.
     transactions: HashMap<u64, Transaction>,
     /// Whether a repeat could not be compared because of [`MAX_TRANSACTIONS`].
     is_uncertain: bool,
     /// The generation in which the new position was found.
     boundary: Option<Generation>,
     again: u64,
-    /// The records of which the source cannot say whether they are repeated.
+    /// Number of records for which the source cannot tell whether they would be delivered again.
     undecided: u64,
-    /// The records of transactions that are repeated without them.
+    /// Number of records that are not delivered again although the rest of their transaction is,
+    /// because it was open at the new position.
     pub(super) truncated: u64,
 }
 
@@ -160,7 +167,8 @@ impl Tally {
         Self { rewound_at_ms, ..Self::default() }
     }
 
-    /// Takes the next older records, in log order. Returns the result once older ones cannot matter.
+    /// Counts the next older window of records, given in log order. Returns the final count once
+    /// older records cannot change it.
     fn add_window(&mut self, window: Vec<(Hw, Redelivery, i64)>) -> Option<RecordCount> {
         let counted = self.again;
         for (hw, fate, written_ms) in window.into_iter().rev() {
@@ -206,7 +214,8 @@ impl Tally {
         }
     }
 
-    /// Counts a record unless it is a repeat. Returns false at the limit of runs.
+    /// Counts a record unless it duplicates one that was already counted. Returns false once more
+    /// than `MAX_RUNS` ranges are tracked.
     fn add(&mut self, hw: Hw, fate: Redelivery) -> bool {
         let (generation, key) = (hw.generation, self.transactions.hasher().hash_one(&hw.position));
         let (runs, id) = (self.runs.entry(hw.lane).or_default(), (hw.position, hw.index, hw.part));

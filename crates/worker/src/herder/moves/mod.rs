@@ -24,13 +24,15 @@ use target::Target;
 
 const UNCHANGED: &str = "the stored offset; nothing was changed";
 
-/// The most characters of a reason. The history truncates a longer one from Kafka Connect's routes.
+/// Maximum length of the reason for an offset move, in characters. A longer reason from Kafka
+/// Connect's routes is truncated in the history.
 const MAX_REASON: usize = 1000;
 
-/// A move of more partitions is recorded without their offsets, so that it fits into one record.
+/// Maximum number of partitions whose offsets the history stores for one move. A larger move is
+/// recorded without offsets, so that it fits into one record.
 const MAX_PARTITIONS: usize = 1000;
 
-/// The operator's consent to a plan.
+/// The operator's approval of a planned offset move.
 #[derive(Clone, Debug)]
 pub(crate) struct Approval {
     /// The plan's hash.

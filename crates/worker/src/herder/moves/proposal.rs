@@ -12,10 +12,10 @@ use crate::storage::PartitionMove;
 /// The length of each half of a plan's hash, in hexadecimal digits.
 const HALF: usize = 8;
 
-/// The most sentences of different partitions that are joined for one count.
+/// Maximum number of per-partition sentences that are joined to explain one record count.
 const MAX_SENTENCES: usize = 5;
 
-/// The consequences of a move, summed over its partitions.
+/// The consequences of an offset move, summed over its partitions.
 #[derive(Debug)]
 pub(super) struct Consequences {
     pub(super) changes: Vec<PartitionMove>,
@@ -43,7 +43,7 @@ impl Consequences {
     }
 }
 
-/// A move as the operator sees it.
+/// A planned offset move, as it is shown to the operator.
 pub(super) struct Proposal {
     pub(super) describer: Describer,
     pub(super) consequences: Consequences,
@@ -54,7 +54,8 @@ pub(super) struct Proposal {
     pub(super) is_running: bool,
 }
 
-/// Returns one half of a hash. It only detects changes, and authorizes nothing.
+/// Returns a short hexadecimal digest, which forms one half of a plan's hash. The digest only
+/// detects changes, and authorizes nothing.
 pub(super) fn digest(value: impl Hash) -> String {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -160,7 +161,8 @@ impl Proposal {
         refused.is_none().then(|| format!("{}{}", self.basis, digest(outcome)))
     }
 
-    /// Returns true if `hash` is that of a plan from before a move or a configuration change.
+    /// Returns true if `hash` belongs to a plan that was made before the latest offset move or
+    /// configuration change.
     pub(super) fn has_other_basis(&self, hash: &str) -> bool {
         let is_hash = hash.len() == 2 * HALF && hash.bytes().all(|it| it.is_ascii_hexdigit());
         is_hash && !hash.starts_with(&self.basis)

@@ -18,9 +18,11 @@ use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::silent;
 use crate::storage::{Move, PartitionMove};
 
-/// Limits how much of the log must be read to count repeats.
+/// Facts about a source's earlier output that limit how much of the log must be read to count the
+/// records that a move repeats.
 struct Written {
-    /// The time of the oldest rewind that has not caught up. See [`unfinished_rewind`].
+    /// The time of the oldest backward move after which the connector has not regained its earlier
+    /// position. See [`unfinished_rewind`].
     rewound_at_ms: Option<i64>,
     /// The last records that the stored offset covers. Only a rewind repeats them or earlier ones.
     tail: Tail,
@@ -172,7 +174,8 @@ fn holds_changes(pipeline: &SourcePipeline, topic: &str, is_used: bool) -> bool 
     !is_side && (is_used || is_routed)
 }
 
-/// Returns the time of the oldest move from a position that the connector has not reached again.
+/// Returns the time of the oldest backward move after which the connector has not yet regained its
+/// earlier position.
 fn unfinished_rewind(describer: &Describer, history: &[Move], now: &PartitionMove) -> Option<i64> {
     let is_ahead = |change: &PartitionMove| {
         let offsets = change.before.as_ref().zip(now.before.as_ref());

@@ -8,10 +8,10 @@ use serde_json::Value;
 use crate::herder::Refusal;
 use crate::storage::Move;
 
-/// The longest target, in bytes. A GTID set of many servers is long.
+/// Maximum length of an offset move's target, in bytes. A GTID set of many servers is long.
 const MAX_BYTES: usize = 64 << 10;
 
-/// A request for a plan.
+/// A request to plan an offset move.
 #[derive(Clone, Debug)]
 pub(crate) struct MoveRequest {
     /// The target, as the operator wrote it.

@@ -13,23 +13,26 @@ use crate::storage::Cluster;
 use crate::task::Shared;
 use crate::telemetry::TaskMetrics;
 
-/// The shortest time between two probes. A poll loop that was silent this long is not measuring.
+/// Minimum time between two lag probes. A poll loop that has not updated the lag for this long
+/// counts as not measuring it.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A fetch returns at least one batch, which is all that a probe needs.
+/// Bytes to request in a lag probe's fetch. A fetch returns at least one batch, which is all that a
+/// probe needs.
 const FETCH_BYTES: u32 = 16 << 10;
 
 /// The records after a group's committed offsets.
 #[derive(Default)]
 struct Backlog {
     records: i64,
-    /// The timestamp of the oldest one.
+    /// The timestamp of the oldest record in the backlog.
     oldest: Option<i64>,
     /// The sum of the committed offsets.
     committed: i64,
 }
 
-/// Probes for one task.
+/// Measures one sink task's lag from the group's committed offsets while the task's poll loop does
+/// not measure it.
 #[derive(Default)]
 pub(crate) struct LagProbe {
     /// [`Backlog::committed`] of the previous probe, unless the poll loop has measured since.
@@ -37,7 +40,7 @@ pub(crate) struct LagProbe {
 }
 
 impl LagProbe {
-    /// Updates the task's lag, unless its poll loop does.
+    /// Updates the task's lag metrics, unless its poll loop is measuring the lag.
     pub(crate) async fn update(
         &mut self,
         pipeline: &SinkPipeline,

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::poll_loop::RunningSink;
 
-/// Tells written records from skipped ones, which a sink also confirms.
+/// Counters that distinguish written records from skipped ones, because a sink confirms both.
 #[derive(Debug)]
 pub(super) struct SkipCount {
     /// The task's number of skipped records at the previous call.

@@ -8,7 +8,8 @@ use crate::config::TaskSettings;
 use crate::storage::{Cluster, log_error};
 use crate::task::topics::TaskTopics;
 
-/// Publishes a sink's receipts. It connects to Kafka for the first one.
+/// Publishes the receipts that a sink issues about its records. Connects to Kafka when the first
+/// receipt is published.
 pub(crate) struct Reporter {
     journal: Journal,
     topics: Mutex<TaskTopics>,

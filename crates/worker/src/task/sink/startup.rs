@@ -83,8 +83,8 @@ pub(crate) async fn open(
     })
 }
 
-/// Returns half the poll interval, which is the longest that a rebalance waits for partitions to be
-/// released.
+/// Returns the timeout for a sink to report its durable offsets: half the maximum poll interval. A
+/// rebalance waits at most that interval for partitions to be released.
 fn flush_timeout(max_poll_interval: Duration) -> Duration {
     max_poll_interval / 2
 }

@@ -8,12 +8,12 @@ use highwater_connector::{SinkProgress, TopicPartition};
 /// transaction, and for a record that keeps failing while later ones are delivered.
 const MAX_SPANS: usize = 1 << 14;
 
-/// An amount of records.
+/// The size of a set of records, counted in records, bytes and batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Amount {
     pub(super) records: usize,
     pub(super) bytes: usize,
-    /// The batches that end with one of the records.
+    /// Number of batches whose last record is in the set.
     pub(super) batches: usize,
 }
 

@@ -92,12 +92,14 @@ pub(crate) struct OffsetTracker {
     newest: Option<Touched>,
     /// The other partitions that were written since the last offset record.
     touched: HashMap<(Arc<str>, i32), Touched>,
-    /// The topic whose entry is never dropped from the tail.
+    /// The topic whose entry is never dropped from the `hw.tail` header when the header is
+    /// shortened.
     pinned: Option<String>,
     /// The `hw.tail` of the newest offset record, repeated by offset-only writes.
     tail: Tail,
     stored_at: Instant,
-    /// See [`Self::commit_time_us`].
+    /// The source commit time of the newest acknowledged record that has one, in microseconds. See
+    /// [`Self::commit_time_us`].
     commit_time_us: Option<i64>,
 }
 
@@ -119,7 +121,7 @@ impl OffsetTracker {
         }
     }
 
-    /// Keeps this topic's entry when the tail is shortened.
+    /// Keeps this topic's entry when the `hw.tail` header is shortened.
     pub(crate) fn pin(&mut self, topic: &str) {
         self.pinned = Some(topic.to_owned());
     }

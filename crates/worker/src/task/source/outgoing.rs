@@ -20,7 +20,7 @@ const RECORD_OVERHEAD: usize = 128;
 
 const USUAL_HW_BYTES: usize = 256;
 
-/// The code of a record that a compacted topic rejects.
+/// Error code for a record without a key, which a compacted topic rejects.
 pub(crate) const WITHOUT_KEY: &str = "RECORD_WITHOUT_KEY";
 
 /// The size limits of a record, from the connector and from the topic.

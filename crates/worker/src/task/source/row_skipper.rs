@@ -27,7 +27,7 @@ pub(crate) const SKIPPED_ROWS: &str = "skipped_rows";
 /// The header that names the parts which an oversized dead letter omits.
 const OMITTED_HEADER: &str = "hw.omitted";
 
-/// The source setting that can leave out TRUNCATE.
+/// Name of the source setting with which an operator can skip TRUNCATE events.
 const SKIPPED_OPERATIONS: &str = "skipped.operations";
 
 /// Counts and logs one task's skipped rows, and writes their dead letters.
@@ -41,7 +41,8 @@ pub(crate) struct RowSkipper {
     skips_unconverted: bool,
     skips: SkipList,
     has_skipped_operations: bool,
-    /// Whether rows may have another format than the JSON envelope.
+    /// Whether the source's rows pass through converters, and so may have a format other than the
+    /// JSON envelope.
     has_converters: bool,
     redactor: Redactor,
     meter: Arc<TaskMetrics>,
@@ -105,8 +106,8 @@ impl RowSkipper {
         self.report_row(row, Stage::TaskPoll).await
     }
 
-    /// Skips a row that a transform or converter rejected. These are the worker's, so its tolerance applies
-    /// even to a source with its own error handling.
+    /// Skips a row that a transform or converter rejected. The worker runs those, so the worker's
+    /// `errors.tolerance` applies even to a source with its own error handling.
     ///
     /// # Errors
     /// As [`Self::skip`].
@@ -123,7 +124,8 @@ impl RowSkipper {
         self.report_row(row, Stage::Transformation).await
     }
 
-    /// Returns the operator's note on a listed row, or else `error` with the command that lists it.
+    /// Returns the operator's note if the row is on the list of rows to skip. Otherwise fails with
+    /// `error`, whose remedy then includes the command that adds the row to the list.
     fn permission(&self, id: &RowId, error: &ConnectorError) -> Result<String, ConnectorError> {
         self.skips.note(id).ok_or_else(|| {
             let (first, last) = error.remedy.split_at(

@@ -7,7 +7,8 @@ use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord, Reader};
 /// Bytes to fetch when reading one record.
 const FETCH_BYTES: u32 = 64 << 10;
 
-/// The log's contents at the offset of a tail entry.
+/// The log's contents at an offset that the `hw.tail` header lists. That header names the last
+/// records that a stored source offset covers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TailLookup {
     /// The topic or partition does not exist.
@@ -28,18 +29,19 @@ pub(crate) enum TailLookup {
     },
 }
 
-/// The result of checking one tail entry.
+/// The result of checking one entry of the `hw.tail` header against the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TailCheck {
     /// The record exists and is the last in its partition.
     Last,
-    /// Nothing contradicts the entry, but later records may exist.
+    /// The log is consistent with the entry, but the partition may have records after it.
     Passes,
     /// The log has lost records that the offset relies on. The text is the reason.
     Behind(String),
 }
 
-/// Checks one entry. A record that retention or compaction removed passes.
+/// Checks one entry of the `hw.tail` header against the log's contents. A record that retention or
+/// compaction removed passes.
 pub(crate) fn judge(entry: &TailEntry, found: &TailLookup) -> TailCheck {
     let TailEntry { topic, partition, offset, id } = entry;
     match found {
