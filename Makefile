@@ -47,68 +47,68 @@ help:
 	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
 	@echo
 	@echo "Targets install missing dependencies if apt-get can be used, and otherwise list what to install."
-	@echo "The demo's variables (SEED, DEMO_EXACTLY_ONCE, DEMO_BREAK, DEMO_KEEP) are explained in testing/demo/demo.py."
+	@echo "The demo's variables (SEED, DEMO_EXACTLY_ONCE, DEMO_BREAK, DEMO_KEEP) are explained in testing/demos/demo.py."
 
 demo:
-	@testing/install/install.sh $(if $(KAFKA),test)
-	@python3 testing/demo/demo.py
+	@testing/support/install.sh $(if $(KAFKA),test)
+	@python3 -m testing.demos.demo
 
 demo-mysql:
-	@testing/install/install.sh $(if $(KAFKA),test,mysql)
-	@python3 testing/mysql/mysql_demo.py
+	@testing/support/install.sh $(if $(KAFKA),test,mysql)
+	@python3 -m testing.demos.mysql.mysql_demo
 
 demo-oracle:
-	@testing/install/install.sh
-	@python3 testing/demo/oracle_demo.py
+	@testing/support/install.sh
+	@python3 -m testing.demos.oracle.oracle_demo
 
 demo-sqlserver:
-	@testing/install/install.sh test
-	@python3 testing/sqlserver/sqlserver_demo.py
+	@testing/support/install.sh test
+	@python3 -m testing.demos.sqlserver.sqlserver_demo
 
 demo-servicenow:
-	@testing/install/install.sh
-	@python3 testing/demo/servicenow_demo.py
+	@testing/support/install.sh
+	@python3 -m testing.demos.servicenow.servicenow_demo
 
 demo-replicate:
-	@testing/install/install.sh $(if $(KAFKA)$(filter mysql,$(FROM) $(TO)),test)
-	@python3 testing/replicate/replicate_demo.py
+	@testing/support/install.sh $(if $(KAFKA)$(filter mysql,$(FROM) $(TO)),test)
+	@python3 -m testing.demos.replicate.replicate_demo
 
 test:
-	@testing/install/install.sh test compat
-	@python3 testing/suite/run.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.suite.run
 
 test-full:
-	@testing/install/install.sh test compat
-	@python3 testing/suite/run.py --full
+	@testing/support/install.sh test compat
+	@python3 -m testing.suite.run --full
 
 test-oracle-server:
-	@testing/install/install.sh test
-	@python3 testing/oracle/real_server.py
+	@testing/support/install.sh test
+	@python3 -m testing.e2e.oracle.real_server
 
 test-sqlserver-server:
-	@testing/install/install.sh test
-	@python3 testing/sqlserver/check.py --server
+	@testing/support/install.sh test
+	@python3 -m testing.e2e.sqlserver.check --server
 
 docs:
-	@testing/install/install.sh
-	@testing/docs/book.sh
+	@testing/support/install.sh
+	@testing/lint/docs/book.sh
 
 dist:
-	@testing/install/install.sh
+	@testing/support/install.sh
 	@packaging/dist.sh
 	@packaging/test.sh
 
 soak:
-	@testing/install/install.sh test
-	@python3 testing/soak.py
+	@testing/support/install.sh test
+	@python3 -m testing.stress.soak
 
 mutants-oracle:
-	@testing/install/install.sh test
-	@python3 testing/mutants_oracle.py
+	@testing/support/install.sh test
+	@python3 -m testing.stress.mutants_oracle
 
 mutants-log:
-	@testing/install/install.sh test
-	@python3 testing/mutants_log.py
+	@testing/support/install.sh test
+	@python3 -m testing.stress.mutants_log
 
 fuzz:
 	@testing/fuzz/fuzz.sh $(or $(MINUTES),10) $(ENTRIES)
@@ -119,68 +119,68 @@ bench-oracle bench-streams: BENCH_TOOL = -p highwater-bench-tools
 bench-servicenow: BENCH_TOOL = -p highwater-servicenow-sim
 
 release-build:
-	@testing/install/install.sh test
+	@testing/support/install.sh test
 	$(if $(BENCH_TOOL),cargo build --release --locked $(BENCH_TOOL))
 	cargo build --release --locked -p highwater
 
 bench-postgres: release-build
-	@$(RELEASE) python3 testing/bench/drain.py
+	@$(RELEASE) python3 -m testing.benchmarks.drain
 
 bench-mysql: release-build
-	@$(RELEASE) python3 testing/mysql/bench.py
+	@$(RELEASE) python3 -m testing.benchmarks.mysql.bench
 
 bench-sqlserver: release-build
-	@$(RELEASE) python3 testing/sqlserver/sqlserver_bench.py
+	@$(RELEASE) python3 -m testing.benchmarks.sqlserver_bench
 
 bench-log: release-build
-	@$(RELEASE) python3 testing/bench/log.py
+	@$(RELEASE) python3 -m testing.benchmarks.log
 
 bench-worker: release-build
-	@$(RELEASE) python3 testing/bench/worker.py
+	@$(RELEASE) python3 -m testing.benchmarks.worker
 
 bench-streams: release-build
-	@$(RELEASE) python3 testing/bench/streams.py
+	@$(RELEASE) python3 -m testing.benchmarks.streams
 
 bench-console: release-build
-	@$(RELEASE) python3 testing/bench/console.py
+	@$(RELEASE) python3 -m testing.benchmarks.console
 
 bench-sink: release-build
-	@$(RELEASE) python3 testing/bench/sink.py
+	@$(RELEASE) python3 -m testing.benchmarks.sink
 
 bench-oracle: release-build
-	@$(RELEASE) python3 testing/bench/oracle.py
+	@$(RELEASE) python3 -m testing.benchmarks.oracle
 
 bench-servicenow: release-build
-	@$(RELEASE) python3 testing/bench/servicenow.py
+	@$(RELEASE) python3 -m testing.benchmarks.servicenow
 
 compat:
-	@testing/install/install.sh test compat
-	@python3 testing/compat/compat.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.kafka_clients.compat
 
 compat-debezium:
-	@testing/install/install.sh test compat
-	@python3 testing/debezium/compat/run.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.debezium.run
 
 compat-debezium-mysql:
-	@testing/install/install.sh test compat
-	@python3 testing/mysql/referee.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.debezium.mysql.referee
 
 compat-debezium-jdbc:
-	@testing/install/install.sh test
-	@python3 testing/replicate/jdbc_referee.py
+	@testing/support/install.sh test
+	@python3 -m testing.peers.debezium.jdbc.jdbc_referee
 
 compat-debezium-sqlserver:
-	@testing/install/install.sh test compat
-	@python3 testing/sqlserver/sqlserver_referee.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.debezium.sqlserver.sqlserver_referee
 
 compat-pipelines:
-	@testing/install/install.sh test compat
-	@python3 testing/connect/pipelines.py
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.connect.pipelines
 
 compat-streams:
-	@testing/install/install.sh test compat
-	@python3 testing/streams/proofs.py generated
+	@testing/support/install.sh test compat
+	@python3 -m testing.e2e.streams.proofs generated
 
 compat-connect:
-	@testing/install/install.sh test
-	@python3 testing/connect/connect.py
+	@testing/support/install.sh test
+	@python3 -m testing.peers.connect.connect

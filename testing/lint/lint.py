@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs ruff, mypy and shellcheck on the scripts that were added after release 0.1.0.
 
-    lint.py [WORK_TREE]
+    python3 -m testing.lint.lint [WORK_TREE]
 
 Tracked and untracked files are checked, except those that Git ignores and those listed in exempt.txt.
 mypy skips tests: files named test_*.py and files below a folder named tests. The exit code is 1 on any finding.
@@ -12,20 +12,15 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "compat"))
+from testing.support.packages import python_with
+from testing.support.paths import REPOSITORY, target
 
-from clients import python_with, target
-
-REPOSITORY = Path(__file__).resolve().parents[2]
 PACKAGES = ["ruff==0.17.8", "mypy==2.5.0"]
 EXEMPT = Path("testing/lint/exempt.txt")
 SHEBANGS = {"python": re.compile(rb"#!.*\bpython3?\b"), "shell": re.compile(rb"#!.*\b(ba|da)?sh\b")}
 SUFFIXES = {".py": "python", ".sh": "shell", ".bash": "shell"}
-# Most scripts import from here, so this folder wins when two folders have a module of the same name.
-SHARED_MODULES = Path("testing/demo")
 
 
 def language(path: Path) -> str | None:
@@ -49,25 +44,13 @@ def is_test(path: Path) -> bool:
     return path.name.startswith("test_") or "tests" in path.parts
 
 
-def run(tool: str, command: list[str], files: list[Path], **environment: str) -> bool:
+def run(tool: str, command: list[str], files: list[Path]) -> bool:
     """Runs a tool on the files, if there are any, and returns whether it found nothing."""
     if not files:
         return True
-    passed = subprocess.call([*command, *files], env=os.environ | environment) == 0
+    passed = subprocess.call([*command, *files]) == 0
     print(f"{'ok' if passed else 'FAILED'}: {tool}, {len(files)} files", flush=True)
     return passed
-
-
-def type_check(python: str, files: list[Path], importable: list[Path]) -> Iterator[bool]:
-    """Runs mypy once per folder, because scripts in different folders can have the same module name."""
-    cache = REPOSITORY / target() / "mypy-lint"
-    for folder in sorted({path.parent for path in files}):
-        folders = [folder, SHARED_MODULES, *sorted({path.parent for path in importable})]
-        search_path = [str(each.parent if (each / "__init__.py").exists() else each) for each in folders]
-        command = [python, "-m", "mypy", "--config-file", str(REPOSITORY / "mypy.ini"), "--no-error-summary"]
-        command += ["--scripts-are-modules", "--cache-dir", str(cache / "-".join(("in", *folder.parts)))]
-        own = [path for path in files if path.parent == folder]
-        yield run(f"mypy in {folder}", command, own, MYPYPATH=os.pathsep.join(search_path))
 
 
 def main() -> int:
@@ -89,11 +72,13 @@ def main() -> int:
     new_python = [path for path in python_files if path not in exempt]
     new_shell = [path for path in files if language(path) == "shell" and path not in exempt]
     ruff = [python, "-m", "ruff", "check", "--quiet", "--no-cache", "--config", str(REPOSITORY / "ruff.toml")]
+    mypy = [python, "-m", "mypy", "--config-file", str(REPOSITORY / "mypy.ini"), "--no-error-summary"]
+    mypy += ["--cache-dir", str(REPOSITORY / target() / "mypy-lint")]
     results = [
         not stale,
         run("ruff", ruff, new_python),
         run("shellcheck", ["shellcheck", "--external-sources"], new_shell),
-        *type_check(python, [path for path in new_python if not is_test(path)], python_files),
+        run("mypy", mypy, [path for path in new_python if not is_test(path)]),
     ]
     return 0 if all(results) else 1
 

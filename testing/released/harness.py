@@ -15,11 +15,9 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import SplitResult
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "demo"))
-
-import processes
-from server import build
-from websocket import Refused, WebSocket
+from testing.support import processes
+from testing.support.server import build
+from testing.support.websocket import Refused, WebSocket
 
 HERE = Path(__file__).resolve().parent
 # In seconds. Only a failing check waits this long.

@@ -14,12 +14,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "streams" / "libraries"))
-sys.path.append(str(Path(__file__).resolve().parents[1] / "compat"))
-
-from clients import prepared
-from harness import Json, main, read_json, write_json
-from programs import LIBRARY, PACKAGES, make_environment
+from testing.e2e.libraries.programs import LIBRARY, PACKAGES, make_environment
+from testing.released.harness import Json, main, read_json, write_json
+from testing.support.packages import prepared
+from testing.support.paths import REPOSITORY
 
 PACKAGE = "highwater_client"
 PUBLIC_MODULES = [PACKAGE, f"{PACKAGE}.exact_json", f"{PACKAGE}.postgres"]
@@ -112,8 +110,7 @@ def enter_environment() -> None:
     environment = Path(prepared("-".join(PACKAGES).replace("==", "-"), make_environment))
     if not environment.samefile(sys.prefix):
         python = str(environment / "bin/python")
-        os.execv(python, [python, *sys.argv])
-    sys.path.insert(0, str(LIBRARY))
+        os.execve(python, [python, *sys.argv], os.environ | {"PYTHONPATH": f"{LIBRARY}:{REPOSITORY}"})
 
 
 if __name__ == "__main__":

@@ -9,12 +9,21 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "demo"))
-
-from harness import Highwater, Json, pack, temporary_server, wait_until, write_json
-from postgres import ADMIN, ADMIN_PASSWORD, Postgres
-from processes import free_ports
-from stored import ANN, CONNECTORS, COPIES, ROOT, STREAMS, digest, observe, read_as_group, settings, topic_command
+from testing.released.harness import Highwater, Json, pack, temporary_server, wait_until, write_json
+from testing.released.stored import (
+    ANN,
+    CONNECTORS,
+    COPIES,
+    ROOT,
+    STREAMS,
+    digest,
+    observe,
+    read_as_group,
+    settings,
+    topic_command,
+)
+from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
+from testing.support.processes import free_ports
 
 # The server's working directory. Stored configurations use it so that they refer to the unpacked copy only.
 HOME = "/proc/self/cwd"

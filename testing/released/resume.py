@@ -12,12 +12,19 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from harness import Highwater, Json, Login, main, pack, temporary_server, unpack
-from sources import Change, OracleSource, ServiceNowSource, Source
-from sql_sources import SNAPSHOT_END, SNAPSHOT_ROWS, MySqlSource, PostgresSource, SqlServerSource, SqlSource
+from testing.released.harness import Highwater, Json, Login, main, pack, temporary_server, unpack
+from testing.released.sources import Change, OracleSource, ServiceNowSource, Source
+from testing.released.sql_sources import (
+    SNAPSHOT_END,
+    SNAPSHOT_ROWS,
+    MySqlSource,
+    PostgresSource,
+    SqlServerSource,
+    SqlSource,
+)
 
 # isort: split
-from sqlserver_database import restart_with_packages
+from testing.support.sqlserver_database import restart_with_packages
 
 FIXTURE = "connectors.tar.gz"
 OFFSETS_TOPIC = "highwater.offsets"

@@ -8,21 +8,18 @@ named mirror stopped inside a snapshot. The others stopped after changes that th
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("demo", "mysql", "remedies")]
-
-from database import Database
-from harness import Highwater, main, pack, temporary_server, unpack, wait_until
-from http_sink import SECRET, Receiver
-from postgres import ADMIN, ADMIN_PASSWORD
-from resume import ADMIN as LOGIN
-from resume import delivered, read_topic, start_with_admin
-from sql_sources import AFTER, SNAPSHOT_END, PostgresSource, start_postgres
+from testing.released.harness import Highwater, main, pack, temporary_server, unpack, wait_until
+from testing.released.resume import ADMIN as LOGIN
+from testing.released.resume import delivered, read_topic, start_with_admin
+from testing.released.sql_sources import AFTER, SNAPSHOT_END, PostgresSource, start_postgres
+from testing.support.http_sink import SECRET, Receiver
+from testing.support.mysql import Database
+from testing.support.postgres import ADMIN, ADMIN_PASSWORD
 
 FIXTURE = "sinks.tar.gz"
 IDS = "webhook-ids.txt"

@@ -3,18 +3,13 @@
 import json
 import os
 import subprocess
-import sys
 import time
 from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "demo"))
-
-import oracle_database
-import processes
-import servicenow_instance
-from harness import Json, wait_until
+from testing.released.harness import Json, wait_until
+from testing.support import oracle_database, processes, servicenow_instance
 
 # Identifies a change. The first item is its lane: changes are ordered only within a lane.
 Change = tuple[object, ...]

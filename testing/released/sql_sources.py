@@ -3,20 +3,17 @@
 import json
 import os
 import struct
-import sys
 from abc import abstractmethod
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("demo", "mysql", "sqlserver")]
-
-import processes
-from database import Database
-from harness import Json
-from postgres import ADMIN, ADMIN_PASSWORD, Postgres
-from sources import Change, Source
-from sqlserver_database import Double
+from testing.released.harness import Json
+from testing.released.sources import Change, Source
+from testing.support import processes
+from testing.support.mysql import Database
+from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
+from testing.support.sqlserver_database import Double
 
 # The size of a table whose snapshot is interrupted.
 SNAPSHOT_ROWS = 1000

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import Highwater, Json, Login, main, read_json, temporary_server, unpack, wait_until
+from testing.released.harness import Highwater, Json, Login, main, read_json, temporary_server, unpack, wait_until
 
 ROOT, ANN = Login("root", "fixture-root-1"), Login("ann", "fixture-ann-1")
 COPIES = ["stopped", "killed", "backup"]

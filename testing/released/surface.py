@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import HERE, Highwater, Json, main, read_json, temporary_server, wait_until, write_json
+from testing.released.harness import HERE, Highwater, Json, main, read_json, temporary_server, wait_until, write_json
 
 REFERENCE = HERE.parents[1] / "docs" / "reference"
 METHODS = ("GET", "PUT", "POST", "PATCH", "DELETE")

@@ -6,16 +6,12 @@ The fixture has the release's public declarations. The compiler checks that the 
 
 import re
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "streams" / "libraries"))
-sys.path.append(str(Path(__file__).resolve().parents[1] / "compat"))
-
-from harness import Json, main, read_json, write_json
-from npm_package import SOURCE, tools
+from testing.released.harness import Json, main, read_json, write_json
+from testing.support.npm_package import SOURCE, tools
 
 FIXTURE = "typescript_client.json"
 ENTRY_POINTS = ("node", "browser")

@@ -6,12 +6,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-from runner import REPOSITORY, Result
+from testing.suite.runner import Result
+from testing.support.paths import REPOSITORY
 
-DEMO = REPOSITORY / "testing" / "demo"
+DEMO = REPOSITORY / "testing" / "demos"
 # The prefixes of the MySQL and replication demos' scripts, relative to DEMO.
-MYSQL = "../mysql/mysql_"
-REPLICATE = "../replicate/replicate_"
+MYSQL = "mysql/mysql_"
+REPLICATE = "replicate/replicate_"
 # The comparator's counter that each kind of damage must raise.
 COUNTERS = {"drop": "missing", "dup": "duplicates", "swap": "out_of_order"}
 

@@ -6,8 +6,9 @@ import threading
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from runner import REPOSITORY, Result
-from skips import Skip, assigned_part
+from testing.suite.runner import Result
+from testing.suite.skips import Skip, assigned_part
+from testing.support.paths import REPOSITORY
 
 
 @dataclass

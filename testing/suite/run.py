@@ -11,11 +11,10 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-import parts
-import rust
-import servers
-from progress import Progress, current_revision
-from runner import REPOSITORY, Part, run_part, run_parts, summary
+from testing.suite import parts, rust
+from testing.suite.progress import Progress, current_revision
+from testing.suite.runner import Part, run_part, run_parts, summary
+from testing.support.paths import POSTGRES_SCRIPT, REPOSITORY
 
 FULL_SCALE = 5
 PROGRESS = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "test-full.json"
@@ -71,7 +70,7 @@ def main() -> int:
     available = parts.BUILT + parts.STATIC
     if not names or not set(names) <= {part.name for part in parts.STATIC}:
         # If this fails, the tests that need PostgreSQL 18 report that they were skipped.
-        subprocess.run([servers.POSTGRES, "fetch", "18"], stdout=subprocess.DEVNULL, check=False)
+        subprocess.run([POSTGRES_SCRIPT, "fetch", "18"], stdout=subprocess.DEVNULL, check=False)
         available = parts.BUILT + rust.build_tests() + parts.STATIC
         print(f"Built in {time.monotonic() - started:.0f} s.", flush=True)
         results.append(run_part(Part("one-build", rust.demo_needs_no_second_build)))

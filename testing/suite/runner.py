@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import skips
-from skips import Skip
+from testing.suite import skips
+from testing.suite.skips import Skip
+from testing.support.paths import REPOSITORY
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 # Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
 TIMEOUT_SECONDS = 3600
 # How long the scripts that hold servers may take to stop them after a test has ended.

@@ -9,8 +9,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import servers
-from runner import REPOSITORY, Part, Result
+from testing.suite import servers
+from testing.suite.runner import Part, Result
+from testing.support.paths import REPOSITORY
 
 # Many tests wait for sockets and timers, so more of them run at once than there are cores.
 THREADS = "4"
@@ -72,7 +73,8 @@ def build_tests() -> list[Part]:
 def demo_needs_no_second_build(result: Result) -> None:
     """Checks that `make demo` uses what the tests built. Must run before any other part uses the binary."""
     rebuilt = [it["target"]["name"] for it in build("--bin", "highwater") if not it["fresh"]]
-    result.check(not rebuilt, f"{rebuilt} were compiled twice; add the tests' features to testing/testkit/Cargo.toml")
+    remedy = "add the tests' features to testing/support/testkit/Cargo.toml"
+    result.check(not rebuilt, f"{rebuilt} were compiled twice; {remedy}")
 
 
 def parts_of(program: dict[str, Any]) -> Iterator[Part]:

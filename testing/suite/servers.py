@@ -5,16 +5,14 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from runner import REPOSITORY, Result
-
-POSTGRES = REPOSITORY / "testing" / "postgres" / "server.sh"
-MYSQL = REPOSITORY / "testing" / "mysql" / "server.sh"
+from testing.suite.runner import Result
+from testing.support.paths import MYSQL_SCRIPT, POSTGRES_SCRIPT
 
 # Two parts must not install into the same folder at once.
 _installing = threading.Lock()
 
 
-def install(result: Result, script: Path, name: str, release: str) -> str | None:
+def install(result: Result, script: str, name: str, release: str) -> str | None:
     """Returns the folder of a release, which is installed if it is missing. Returns None if that is impossible."""
     with _installing:
         code, output = result.run([script, "fetch", release])
@@ -29,7 +27,7 @@ def install(result: Result, script: Path, name: str, release: str) -> str | None
 
 def has_mysql(result: Result, release: str) -> bool:
     """Returns whether a release of MySQL is available."""
-    return install(result, MYSQL, "MySQL", release) is not None
+    return install(result, MYSQL_SCRIPT, "MySQL", release) is not None
 
 
 def test_on_mysql(release: str, command: Sequence[str], folder: Path, result: Result) -> None:
@@ -40,5 +38,5 @@ def test_on_mysql(release: str, command: Sequence[str], folder: Path, result: Re
 
 def test_on_postgres(release: str, command: Sequence[str], folder: Path, result: Result) -> None:
     """Runs tests against a release of PostgreSQL."""
-    if programs := install(result, POSTGRES, "PostgreSQL", release):
+    if programs := install(result, POSTGRES_SCRIPT, "PostgreSQL", release):
         result.test(command, folder, {"PG_BIN": programs})

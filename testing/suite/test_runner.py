@@ -6,9 +6,9 @@ import threading
 import unittest
 from unittest import mock
 
-import runner
-from run import select
-from runner import Part, Result
+from testing.suite import runner
+from testing.suite.run import select
+from testing.suite.runner import Part, Result
 
 
 def counts(script):

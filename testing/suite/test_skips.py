@@ -9,11 +9,8 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-import run
-import runner
-import rust
-import skips
-from runner import Part
+from testing.suite import run, runner, rust, skips
+from testing.suite.runner import Part
 
 PYTHON_TESTS = '''
 import unittest
@@ -84,7 +81,7 @@ class Resuming(unittest.TestCase):
         self.enterContext(mock.patch.object(run, "PROGRESS", Path(folder, "progress.json")))
         self.enterContext(mock.patch.multiple(run.parts, BUILT=[], STATIC=[Part(name, self.work) for name in "abc"]))
         self.enterContext(mock.patch.multiple(rust, build_tests=list, demo_needs_no_second_build=id))
-        self.enterContext(mock.patch.object(run.servers, "POSTGRES", "true"))
+        self.enterContext(mock.patch.object(run, "POSTGRES_SCRIPT", "true"))
         self.enterContext(mock.patch.object(sys, "argv", ["run.py", "--full"]))
 
     def work(self, result):

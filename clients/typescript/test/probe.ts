@@ -1,4 +1,4 @@
-// Lets testing/streams/libraries drive this library. It has the same interface as probe.py there.
+// Lets testing/e2e/libraries drive this library. It has the same interface as probe.py there.
 
 import { createInterface } from "node:readline";
 import {

@@ -1,4 +1,4 @@
-//! The rdkafka client for `make compat`. testing/compat/cells.py defines the checks.
+//! The rdkafka client for `make compat`. testing/peers/kafka_clients/cells.py defines the checks.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "what it says is its result")]
 
 use std::collections::BTreeSet;

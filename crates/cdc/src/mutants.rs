@@ -1,6 +1,6 @@
 //! Rules that a mutation test can break, to show that a test notices (rule T3).
 //!
-//! `testing/mutants_oracle.py` finds the rules, requires a test for each, and breaks them in turn.
+//! `testing/stress/mutants_oracle.py` finds the rules, requires a test for each, and breaks them in turn.
 
 /// Evaluates the expression before the arrow. With the feature `mutants`, the rule that `HW_MUTANT`
 /// names evaluates the expression after the arrow instead.

@@ -1,4 +1,4 @@
-//! A driver through which `testing/streams/libraries` tests this library, like `probe.py` there.
+//! A driver through which `testing/e2e/libraries` tests this library, like `probe.py` there.
 //!
 //! Its argument is the options in JSON. It executes each input line, `next` or `commit`, and
 //! replies with a line of JSON.

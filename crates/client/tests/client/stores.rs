@@ -1,4 +1,4 @@
-//! The contract of a store. `testing/streams/libraries` tests the PostgreSQL store and the protocol.
+//! The contract of a store. `testing/e2e/libraries` tests the PostgreSQL store and the protocol.
 
 use highwater_client::{Checkpoint, Consumer, FileStore, Options, Scope, Store};
 use rusqlite::Connection;

@@ -21,7 +21,7 @@ mod forwarding;
 mod guarded;
 mod http_users;
 mod names;
-#[path = "../../../../testing/power-loss/power_loss.rs"]
+#[path = "../../../../testing/support/power-loss/power_loss.rs"]
 mod power_loss;
 mod process;
 mod released_paths;

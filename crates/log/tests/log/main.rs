@@ -13,7 +13,7 @@ mod half_copied;
 mod holds;
 mod list_offsets;
 mod model;
-#[path = "../../../../testing/power-loss/power_loss.rs"]
+#[path = "../../../../testing/support/power-loss/power_loss.rs"]
 mod power_loss;
 mod real_disk;
 mod recovery;

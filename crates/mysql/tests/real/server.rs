@@ -1,4 +1,4 @@
-//! A server of `testing/mysql/server.sh`, and sessions of its own client program.
+//! A server of `testing/support/servers/mysql.sh`, and sessions of its own client program.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -43,7 +43,7 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server of this MySQL release, or MariaDB if `release` is empty.
     pub(crate) fn of(release: &str, options: &[&str]) -> Self {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/mysql/server.sh");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/support/servers/mysql.sh");
         let mut holder = Dialog::start(
             Command::new(script).env("MYSQL_RELEASE", release).arg("hold").args(options),
         );

@@ -67,14 +67,15 @@ fn judge(rig: &Rig) -> HashMap<String, Vec<DebeziumRecord>> {
     let root = format!("{}/../..", env!("CARGO_MANIFEST_DIR"));
     let folder = std::env::temp_dir().join(format!("hw-judge-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
-    let fetched = Command::new(format!("{root}/testing/debezium/fetch.sh")).output().unwrap();
+    let fetched =
+        Command::new(format!("{root}/testing/support/servers/debezium/fetch.sh")).output().unwrap();
     assert!(fetched.status.success(), "{}", String::from_utf8_lossy(&fetched.stderr));
     let classpath = String::from_utf8(fetched.stdout).unwrap();
     let classpath = std::fs::read_to_string(classpath.trim()).unwrap();
     let mut java = Command::new("java");
     java.args(["-Xshare:auto", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp"])
         .arg(classpath)
-        .arg(format!("{root}/testing/debezium/Keys.java"));
+        .arg(format!("{root}/testing/peers/debezium/Keys.java"));
     for run in &RUNS {
         let file = folder.join(run[0]);
         std::fs::write(&file, properties(rig, run)).unwrap();

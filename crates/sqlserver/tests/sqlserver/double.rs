@@ -15,9 +15,10 @@ const PASSWORD: &str = "Double-password-1";
 /// The simulated SQL Server's port and process. The process ends when the tests close its standard
 /// input.
 static DOUBLE: LazyLock<(u16, Child)> = LazyLock::new(|| {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/sqlserver/serve.py");
     let mut command = Command::new("python3");
-    command.args([script, "--hold"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    command.args(["-B", "-m", "testing.simulators.sqlserver.serve", "--hold"]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let (mut child, mut port) = (command.spawn().expect("python3 starts"), String::new());
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut port).unwrap();
     (port.trim().parse().expect("the double prints its port"), child)

@@ -1,4 +1,4 @@
-//! The connector against the simulated SQL Server in `testing/sqlserver`. No real server takes part.
+//! The connector against the simulated SQL Server in `testing/simulators/sqlserver`. No real server takes part.
 
 #![allow(
     clippy::unwrap_used,

@@ -23,7 +23,8 @@ fn debezium(
 ) -> Result<Option<Record>, Refusal> {
     static LOAD: Once = Once::new();
     LOAD.call_once(|| {
-        let fetch = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/debezium/fetch.sh");
+        let fetch =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/support/servers/debezium/fetch.sh");
         let output = Command::new(fetch).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let classpath = String::from_utf8(output.stdout).unwrap();

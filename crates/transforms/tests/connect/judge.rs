@@ -1,4 +1,4 @@
-//! The reference JVM that runs Kafka Connect's own classes (`testing/kafka/Conversions.java`). All
+//! The reference JVM that runs Kafka Connect's own classes (`Conversions.java`). All
 //! tests share one.
 
 use std::io::{BufRead, BufReader, Write};
@@ -15,7 +15,7 @@ struct Judge {
 }
 
 static JUDGE: LazyLock<Mutex<Judge>> = LazyLock::new(|| {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/kafka");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/support/servers/kafka");
     let mut process = KafkaNode::script()
         .args(["tool", &format!("{folder}/Conversions.java")])
         .env("TZ", "UTC")
@@ -23,7 +23,7 @@ static JUDGE: LazyLock<Mutex<Judge>> = LazyLock::new(|| {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
-        .expect("testing/kafka/kafka.sh starts");
+        .expect("testing/support/servers/kafka/kafka.sh starts");
     let questions = process.stdin.take().unwrap();
     let answers = BufReader::new(process.stdout.take().unwrap());
     Mutex::new(Judge { _process: process, questions, answers })

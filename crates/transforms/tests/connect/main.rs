@@ -1,5 +1,5 @@
 //! Differential tests that compare Highwater's converters, transforms and predicates with Kafka
-//! Connect's. They share one binary so that the JVM starts only once (`testing/kafka/kafka.sh`).
+//! Connect's. They share one binary so that the JVM starts only once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 

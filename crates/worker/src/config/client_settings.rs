@@ -4,7 +4,7 @@
 //! clients. Here, the supported overrides are keys of [`crate::worker_keys`] or
 //! [`crate::sink_keys`], and the rest are listed in [`CLIENT_SETTINGS`]. The names are those of
 //! Kafka 4.3 (`ProducerConfig`, `ConsumerConfig`, `AdminClientConfig`), plus a few from older
-//! versions. testing/connect/client_settings.py compares them with those classes.
+//! versions. testing/peers/connect/client_settings.py compares them with those classes.
 
 use Client::{Admin, Consumer, Producer};
 use OverrideHandling::{Refused, WithoutEffect};

@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use crate::apache::clusters::{Clusters, Side, clusters};
 
-/// The JVM in which the tools run (`testing/kafka/Tools.java`).
+/// The JVM in which the tools run (`testing/support/servers/kafka/Tools.java`).
 struct Tools {
     _process: Child,
     commands: ChildStdin,
@@ -23,7 +23,8 @@ struct Ended {
 
 impl Tools {
     fn start() -> Self {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/kafka/Tools.java");
+        let source =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/support/servers/kafka/Tools.java");
         let mut process = highwater_testkit::KafkaNode::script()
             .args(["tool", source])
             .stdin(Stdio::piped())

@@ -31,8 +31,9 @@ async fn confluent_kafka_python_over_tls() {
         .await;
     server.topic("mine");
     server.topic("theirs");
-    let compat = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/compat/clients.py");
-    let mut command = Command::new(compat);
+    let mut command = Command::new("python3");
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    command.args(["-B", "-m", "testing.peers.kafka_clients.clients"]);
     command.args(["confluent-kafka-python", "secure_confluent_kafka.py"]);
     command.arg(server.broker.local_addr().to_string()).arg(folder.ca().parent().unwrap());
     // Cargo points the loader at the librdkafka that it built, but this client bundles its own.

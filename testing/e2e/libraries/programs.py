@@ -1,0 +1,52 @@
+"""Installs the client libraries, and gives the commands of their programs."""
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from testing.support.paths import REPOSITORY, target
+from testing.support.packages import prepared, run
+from testing.support.npm_package import application, node
+
+HERE = Path(__file__).resolve().parent
+
+LIBRARY = Path(REPOSITORY, "clients", "python")
+PACKAGES = ["websockets==17.4", "psycopg[binary]==3.3.11", "mypy==2.5.0", "flit_core==4.2.0"]
+INSTALL = ["-m", "pip", "install", "-q", "--disable-pip-version-check"]
+
+
+def install():
+    """Runs this script anew where the library is installed from its folder, and returns only in that run."""
+    if "HIGHWATER_INSTALLED" in os.environ:
+        return
+    if "HIGHWATER_BUILT" not in os.environ:
+        run("cargo", "build", "--locked", "--workspace", "--examples", cwd=REPOSITORY)
+    python = os.path.join(prepared("-".join(PACKAGES).replace("==", "-"), make_environment), "bin", "python")
+    with tempfile.TemporaryDirectory(prefix="highwater-library-") as folder:
+        run(python, *INSTALL, "--no-deps", "--no-build-isolation", "--target", folder, str(LIBRARY))
+        installed = {"PYTHONPATH": f"{folder}:{REPOSITORY}", "HIGHWATER_INSTALLED": "1"}
+        sys.exit(subprocess.call([python, *sys.argv], env=os.environ | installed))
+
+
+def make_environment(folder):
+    """What the library and its tests need."""
+    run("python3", "-m", "venv", "--copies", folder)
+    run(os.path.join(folder, "bin", "python"), *INSTALL, *PACKAGES)
+
+
+def rust(example):
+    """The command of an example of the crate."""
+    return [Path(os.environ.get("HIGHWATER_BUILT", f"{target()}/debug"), "examples", example).resolve()]
+
+
+def python(example):
+    """The command of its counterpart."""
+    return [sys.executable, (HERE if example == "probe" else LIBRARY / "examples") / f"{example}.py"]
+
+
+def typescript(example):
+    """The command of the compiled TypeScript example. HW_NODE selects a major version of Node."""
+    folder = "test" if example in ("probe", "unit") else "examples"
+    return [node(os.environ.get("HW_NODE")), application() / folder / f"{example}.js"]

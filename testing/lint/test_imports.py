@@ -1,0 +1,65 @@
+"""Imports every script, so that a move or a rename cannot break one that only runs in the full tier or by hand."""
+
+import importlib
+import re
+import sys
+import unittest
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec
+from unittest.mock import MagicMock
+
+from testing.support.paths import REPOSITORY, TESTING
+
+SCRIPTS = sorted(path for path in TESTING.rglob("*.py") if not {"target", "node_modules"} & set(path.parts))
+# Scripts install these into virtual environments of their own.
+THIRD_PARTY = {
+    "aiokafka",
+    "aiosnow",
+    "confluent_kafka",
+    "highwater_client",
+    "jsonschema",
+    "kafka",
+    "openapi_spec_validator",
+    "oracledb",
+    "playwright",
+    "pysnc",
+    "pysnow",
+    "requests",
+    "standardwebhooks",
+    "websockets",
+    "yaml",
+}
+
+
+class Placeholder(MagicMock):
+    """Stands in for a third-party module and for everything in it."""
+
+    __path__ = ()
+
+    def __mro_entries__(self, _bases):
+        return (type("Base", (), {}),)
+
+
+class Placeholders(MetaPathFinder, Loader):
+    """Supplies the third-party modules that are not installed."""
+
+    def find_spec(self, name, _path, _target=None):
+        return ModuleSpec(name, self, is_package=True) if name.partition(".")[0] in THIRD_PARTY else None
+
+    def create_module(self, _spec):
+        return Placeholder()
+
+    def exec_module(self, _module):
+        pass
+
+
+class Imports(unittest.TestCase):
+    def test_every_script_can_be_imported(self):
+        sys.meta_path.append(Placeholders())
+        self.addCleanup(sys.meta_path.pop)
+        for path in SCRIPTS:
+            with self.subTest(path.name):
+                importlib.import_module(".".join(path.relative_to(REPOSITORY).with_suffix("").parts))
+
+    def test_no_script_edits_the_search_path(self):
+        self.assertEqual([path for path in SCRIPTS if re.search(r"\bsys\.path\b", path.read_text())], [])

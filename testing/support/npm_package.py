@@ -1,0 +1,61 @@
+"""Builds the TypeScript client outside the source tree, and installs it as an application would."""
+
+import hashlib
+import shutil
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
+
+from testing.support.packages import node_modules, prepared, run
+from testing.support.paths import REPOSITORY
+
+SOURCE = Path(REPOSITORY, "clients", "typescript")
+IGNORED = shutil.ignore_patterns("node_modules", "dist", "build", "*.tgz")
+QUIET = ["--no-audit", "--no-fund", "--prefer-offline"]
+NODE_RELEASES = {"18": "18.20.8", "22": "22.24.0"}
+
+
+def digest(files: Iterable[Path]) -> str:
+    """Returns a hash of the names and contents of files."""
+    contents = b"\0".join(file.name.encode() + file.read_bytes() for file in sorted(files) if file.is_file())
+    return hashlib.sha256(contents).hexdigest()[:12]
+
+
+def tools() -> Path:
+    """Returns the node_modules folder that the lock file describes."""
+    manifests = [SOURCE / "package.json", SOURCE / "package-lock.json"]
+
+    def make(folder: str) -> None:
+        for manifest in manifests:
+            shutil.copy(manifest, folder)
+        run("npm", "ci", *QUIET, cwd=folder)
+
+    return Path(prepared(f"typescript-tools-{digest(manifests)}", make), "node_modules").resolve()
+
+
+@cache
+def application() -> Path:
+    """Lints, compiles and packs the client. Returns a folder with the installed package and the compiled examples."""
+
+    def make(folder: str) -> None:
+        package, installed = Path(folder, "package"), Path(folder, "application")
+        shutil.copytree(SOURCE, package, ignore=IGNORED)
+        (package / "node_modules").symlink_to(tools())
+        run("npm", "run", "lint", cwd=package)
+        run("npm", "pack", cwd=package)
+        run("npm", "run", "build:examples", cwd=package)
+        shutil.copytree(package / "build", installed)
+        (installed / "package.json").write_text('{"type": "module"}')
+        run("npm", "install", *QUIET, *map(str, package.glob("*.tgz")), cwd=installed)
+        # The examples use node-postgres, which the package does not depend on.
+        (installed / "node_modules" / "pg").symlink_to(tools() / "pg")
+
+    files = [*SOURCE.glob("*.json"), *(file for it in ("src", "examples", "test") for file in (SOURCE / it).rglob("*"))]
+    return Path(prepared(f"typescript-{digest([*files, Path(__file__)])}", make), "application").resolve()
+
+
+def node(major: str | None) -> str:
+    """Returns the path of a major version of Node, which is installed on first use. None selects the system's."""
+    if major is None:
+        return "node"
+    return str(Path(node_modules([f"node@{NODE_RELEASES[major]}"]), "node", "bin", "node").resolve())

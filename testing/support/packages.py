@@ -1,0 +1,57 @@
+"""Installs Python and npm packages below the target folder, once for each set of packages."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+from testing.support.paths import target
+
+
+def prepared(name: str, make: Callable[[str], object]) -> str:
+    """Returns a folder that `make` fills once. It is filled under another name, so an interruption leaves no half."""
+    folder = os.path.join(target(), "clients", name)
+    if not os.path.exists(folder):
+        os.makedirs(os.path.dirname(folder), exist_ok=True)
+        fresh = tempfile.mkdtemp(prefix="making-", dir=os.path.dirname(folder))
+        try:
+            make(fresh)
+            os.rename(fresh, folder)
+        except OSError:
+            # Another process may have finished first.
+            if not os.path.exists(folder):
+                raise
+        finally:
+            shutil.rmtree(fresh, ignore_errors=True)
+    return folder
+
+
+def run(*command: str | Path, **options: Any) -> str:
+    """Runs a step of an installation and returns its output. Exits with the output if the step fails."""
+    done = subprocess.run(command, capture_output=True, encoding="utf-8", **options)
+    if done.returncode:
+        sys.exit(f"{' '.join(map(str, command))} failed:\n{done.stdout}{done.stderr}")
+    return str(done.stdout)
+
+
+def python_with(packages: Sequence[str]) -> str:
+    """Returns the interpreter of a virtual environment with these packages."""
+
+    def make(folder: str) -> None:
+        run("python3", "-m", "venv", "--copies", folder)
+        run(Path(folder, "bin/python"), "-m", "pip", "install", "-q", "--disable-pip-version-check", *packages)
+
+    return os.path.join(prepared("+".join(packages).replace("==", "-"), make), "bin", "python")
+
+
+def node_modules(packages: Sequence[str]) -> str:
+    """Returns a node_modules folder with these packages."""
+
+    def make(folder: str) -> None:
+        run("npm", "install", "--no-audit", "--no-fund", "--prefix", folder, *packages)
+
+    return os.path.join(prepared(packages[0].lstrip("@").replace("@", "-").replace("/", "-"), make), "node_modules")
