@@ -50,10 +50,12 @@ mod path;
 mod record;
 mod sink;
 mod source;
+mod stale;
 mod states;
 mod table;
 mod tail;
 mod translation;
+mod url;
 
 pub use allowed_paths::{AllowedPaths, identity};
 pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
@@ -90,12 +92,14 @@ pub use source::{
     ExactlyOnce, LoggedRecord, OffsetChange, OffsetDecision, OwnRecord, RecordForm, Retention,
     Routing, SideTopic, SkippedRow, SourceConnector, SourceTask, Start, TaskStore, Topics, Writers,
 };
+pub use stale::StaleTable;
 pub use states::{ColumnStates, STATES_HEADER};
 pub use table::{
     Column, TableDescription, TableKey, contained_name, name_part, qualified_name, schema_topic,
 };
 pub use tail::{TAIL_HEADER, Tail, TailEntry};
 pub use translation::{PropertyOutcome, Translated, Translation};
+pub use url::{UrlForm, UrlSettings, name_pattern, wildcard_pattern};
 
 // Former names.
 #[doc(hidden)]

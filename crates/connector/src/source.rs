@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
     MoveTarget, OperatorAction, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
-    SourcePartition, TableDescription,
+    SourcePartition, StaleTable, TableDescription, UrlForm,
 };
 
 /// The topics that a source writes its records to.
@@ -265,6 +265,12 @@ pub trait SourceConnector: Send + Sync {
 
     /// Returns the definition of the source's own configuration keys.
     fn config(&self) -> &ConfigDef;
+
+    /// Returns the URL syntax with which `highwater capture` creates this connector. The default
+    /// has none.
+    fn url_form(&self) -> Option<&'static dyn UrlForm> {
+        None
+    }
 
     /// Divides the work into at most `max` task configurations. The default is one task with the
     /// connector's own properties.
@@ -566,6 +572,28 @@ pub trait SourceTask: Send {
     /// Returns the figures of [`Self::activity`] as named values. The default has none.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
+    }
+
+    /// Returns every stale table that no waiting or running snapshot will repair. It is called
+    /// between polls. The default has none.
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        Vec::new()
+    }
+
+    /// Begins a barrier, and returns false if the source has none, as the default does. It must not
+    /// block. The worker requests no other barrier until this one has been passed.
+    fn request_barrier(&mut self) -> bool {
+        false
+    }
+
+    /// Returns true once [`Self::poll`] has returned everything that the requested barrier covers:
+    ///
+    /// - every change that was committed before the request,
+    /// - the results of a catalog check that began after the request, and
+    /// - every snapshot that was requested before the barrier, or that those changes or that check
+    ///   made necessary.
+    fn has_passed_barrier(&self) -> bool {
+        false
     }
 
     /// Returns the data, such as WAL, that the source was retaining for the task at the last check.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::{DatabaseUrl, mysql, postgres};
+use crate::{DatabaseUrl, Engine, mysql, postgres};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(10);
@@ -24,6 +24,14 @@ impl Address {
     /// As [`Self::of`].
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::of(&DatabaseUrl::parse(text)?, &|name| std::env::var(name).ok())
+    }
+
+    /// Returns the kind of database.
+    pub const fn engine(&self) -> Engine {
+        match self {
+            Self::Postgres(_) => Engine::Postgres,
+            Self::MySql(..) => Engine::MySql,
+        }
     }
 
     /// Interprets the parts of a URL. `environment` looks up variables such as `PGPASSWORD`.

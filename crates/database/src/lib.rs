@@ -1,4 +1,5 @@
-//! Connections to PostgreSQL and MySQL, which their sources, the SQL sink and `highwater verify` share.
+//! Connections to PostgreSQL and MySQL, and their quoting rules, which the sources, the SQL sink and
+//! `highwater verify` share.
 //!
 //! ```
 //! use highwater_database::{Address, DatabaseUrl};
@@ -10,9 +11,15 @@
 //! ```
 
 mod address;
+mod engine;
 pub mod mysql;
 pub mod postgres;
+mod session;
+mod text;
 mod url;
 
 pub use address::Address;
+pub use engine::{Engine, standard_literal};
+pub use session::{Cause, Error, ReadOnlySession};
+pub use text::{Fields, TextRows, texts};
 pub use url::DatabaseUrl;

@@ -1,139 +1,14 @@
-//! A read-only session on PostgreSQL or MySQL, with results as text.
+//! One side of a comparison: a read-only session, and the identity of its database.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::TryStreamExt as _;
-use highwater_connector::ConnectorError;
-use highwater_database::mysql::{ClientError, Flavor};
-use highwater_database::postgres::LoginError;
-use highwater_database::{Address, mysql, postgres};
-use tokio_postgres::SimpleQueryMessage;
+use highwater_database::{Address, ReadOnlySession, TextRows};
 
-/// Timeout for table locks. It is short because a waiting statement also blocks those queued after
-/// it.
-const LOCK_TIMEOUT_SECONDS: u64 = 5;
-
-/// The time that a server gets to report its own statement timeout.
-const GRACE: Duration = Duration::from_secs(30);
-
-/// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
-/// never reach other clients of a connection pooler. With `row_security` off, a policy causes an
-/// error instead of hiding rows.
-const POSTGRES_SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY; \
-    SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0; \
-    SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
-    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex";
-
-/// The fields of a result row. NULL is `None`.
-pub(crate) type Fields = Vec<Option<String>>;
-
-/// The kind of database.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Engine {
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL or MariaDB.
-    MySql,
-}
-
-impl Engine {
-    /// Quotes an identifier.
-    pub fn quoted(self, name: &str) -> String {
-        match self {
-            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
-            Self::MySql => format!("`{}`", name.replace('`', "``")),
-        }
-    }
-
-    /// Returns a string literal. PostgreSQL cannot represent NUL, so it is left out there.
-    pub fn literal(self, text: &str) -> String {
-        let escaped = text.replace('\\', r"\\").replace('\'', "''");
-        match self {
-            Self::Postgres => format!("E'{}'", escaped.replace('\0', "")),
-            Self::MySql => format!("'{}'", escaped.replace('\0', r"\0")),
-        }
-    }
-}
-
-/// The reason for an [`Error`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
-    /// The server is unreachable, or the connection broke.
-    Connection,
-    /// The server rejected the login.
-    Login,
-    /// The user lacks a privilege.
-    Denied,
-    /// A database or table does not exist.
-    NotFound,
-    /// Any other failure of a statement, such as a timeout.
-    Statement,
-}
-
-/// The error for a failed login or statement.
-#[derive(Clone, Debug)]
-pub struct Error {
-    /// The reason.
-    pub cause: Cause,
-    /// The error code, which the source connector of this engine also uses.
-    pub code: &'static str,
-    /// The message, which begins with the database's role, such as `source`.
-    pub what: String,
-}
-
-impl Error {
-    fn of_connector(error: ConnectorError) -> Self {
-        let cause = if error.code == mysql::code::LOGIN { Cause::Login } else { Cause::Connection };
-        Self { cause, code: error.code, what: error.what }
-    }
-
-    fn of_postgres(error: &tokio_postgres::Error) -> Self {
-        let Some(server) = error.as_db_error() else {
-            let cause = std::error::Error::source(error);
-            let what = cause.map_or_else(|| error.to_string(), ToString::to_string);
-            return match what.contains("password missing") {
-                true => Self { cause: Cause::Login, code: "PG_LOGIN_REFUSED", what },
-                false => Self::of_connector(postgres::connection(what)),
-            };
-        };
-        let (cause, code) = match server.code().code() {
-            "28000" | "28P01" => (Cause::Login, "PG_LOGIN_REFUSED"),
-            "3D000" => (Cause::NotFound, "PG_LOGIN_REFUSED"),
-            "42501" => (Cause::Denied, "PG_PRIVILEGE"),
-            _ if server.severity() == "FATAL" => (Cause::Connection, postgres::code::CONNECTION),
-            _ => (Cause::Statement, "PG_STATEMENT_FAILED"),
-        };
-        Self { cause, code, what: server.message().to_owned() }
-    }
-
-    fn of_mysql(error: ClientError) -> Self {
-        let (cause, code) = match (error.is_denied(), error.is_missing()) {
-            (true, _) => (Cause::Denied, mysql::code::PRIVILEGE),
-            (_, true) => (Cause::NotFound, mysql::code::STATEMENT),
-            _ => (Cause::Statement, mysql::code::STATEMENT),
-        };
-        match error {
-            ClientError::Server(_, what) => Self { cause, code, what },
-            ClientError::Broken(error) => Self::of_connector(error),
-        }
-    }
-
-    fn of(self, role: &str) -> Self {
-        Self { what: format!("{role}: {}", self.what), ..self }
-    }
-}
-
-enum Link {
-    Postgres(tokio_postgres::Client),
-    MySql(Box<mysql::Connection>),
-}
+use crate::{Engine, Error};
 
 /// An open session that cannot change anything.
 pub struct Database {
-    link: Link,
-    role: &'static str,
-    timeout: Duration,
+    pub(crate) session: ReadOnlySession,
     /// The kind of database.
     pub engine: Engine,
     /// The database of the URL.
@@ -152,49 +27,28 @@ impl Database {
         role: &'static str,
         timeout: Duration,
     ) -> Result<Self, Error> {
-        let (link, engine, name) = match address {
-            Address::Postgres(login) => (postgres(login).await, Engine::Postgres, &login.database),
-            Address::MySql(login, name) => (mysql(login, name, timeout).await, Engine::MySql, name),
-        };
-        let link = link.map_err(|error| error.of(role))?;
+        let mut session = ReadOnlySession::connect(address, role, timeout).await?;
+        let engine = session.engine();
         // Copies of one backup share PostgreSQL's system identifier and MariaDB's default server ID.
-        let identity = match engine {
+        let server = match engine {
             Engine::Postgres => "SELECT pg_postmaster_start_time()",
             Engine::MySql => "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir, @@server_id)",
         };
-        let mut database =
-            Self { link, role, timeout, engine, name: name.clone(), server: String::new() };
-        database.server = database.value(identity).await?;
         // A pooler can give a database another name, and MySQL can ignore the case of names.
-        database.name = match engine {
-            Engine::Postgres => database.value("SELECT current_database()").await?,
-            Engine::MySql => database.value("SELECT DATABASE()").await?,
+        let name = match engine {
+            Engine::Postgres => "SELECT current_database()",
+            Engine::MySql => "SELECT DATABASE()",
         };
-        Ok(database)
-    }
-
-    /// Runs a statement and passes on each row as it arrives.
-    pub(crate) async fn each(
-        &mut self,
-        sql: &str,
-        take: &mut dyn FnMut(Fields),
-    ) -> Result<(), Error> {
-        let done = match &mut self.link {
-            Link::Postgres(client) => postgres_rows(client, sql, self.timeout, take).await,
-            Link::MySql(link) => mysql_rows(link, sql, take).await.map_err(Error::of_mysql),
-        };
-        done.map_err(|error| error.of(self.role))
+        let (server, name) = (session.value(server).await?, session.value(name).await?);
+        Ok(Self { session, engine, name, server })
     }
 
     /// Runs a statement and returns its rows. NULL becomes an empty string.
     ///
     /// # Errors
     /// If the statement fails or the connection breaks.
-    pub async fn rows(&mut self, sql: &str) -> Result<Vec<Vec<String>>, Error> {
-        let mut rows = Vec::new();
-        let texts = |row: Fields| row.into_iter().map(Option::unwrap_or_default).collect();
-        self.each(sql, &mut |row| rows.push(texts(row))).await?;
-        Ok(rows)
+    pub async fn rows(&mut self, sql: &str) -> Result<TextRows, Error> {
+        self.session.rows(sql).await
     }
 
     /// Returns the first field of a query's first row, or an empty string.
@@ -202,90 +56,6 @@ impl Database {
     /// # Errors
     /// As [`Self::rows`].
     pub async fn value(&mut self, sql: &str) -> Result<String, Error> {
-        Ok(self.rows(sql).await?.into_iter().flatten().next().unwrap_or_default())
+        self.session.value(sql).await
     }
-
-    /// Returns an error about a result that the comparison cannot use.
-    pub(crate) fn unusable(&self, what: &str) -> Error {
-        let code = match self.engine {
-            Engine::Postgres => "PG_STATEMENT_FAILED",
-            Engine::MySql => mysql::code::STATEMENT,
-        };
-        Error { cause: Cause::Statement, code, what: what.to_owned() }.of(self.role)
-    }
-}
-
-fn silent(timeout: Duration) -> Error {
-    let what = format!("the server did not answer within {} s", timeout.as_secs());
-    Error::of_connector(postgres::connection(what))
-}
-
-async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
-    let connected = tokio::time::timeout(login.connect_timeout, login.connect(&[])).await;
-    match connected.map_err(|_| silent(login.connect_timeout))? {
-        Ok((client, socket)) => {
-            tokio::spawn(socket);
-            Ok(Link::Postgres(client))
-        }
-        Err(LoginError::Transport(error)) => Err(Error::of_connector(error)),
-        Err(LoginError::Server(error)) => Err(Error::of_postgres(&error)),
-    }
-}
-
-async fn postgres_rows(
-    client: &tokio_postgres::Client,
-    sql: &str,
-    timeout: Duration,
-    take: &mut dyn FnMut(Fields),
-) -> Result<(), Error> {
-    // The statements of one message share a transaction, which ends with the message.
-    let sql = format!(
-        "{POSTGRES_SETTINGS}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; \
-         SET LOCAL statement_timeout = {}; {sql}",
-        timeout.as_millis()
-    );
-    let reading = async {
-        let mut messages = pin!(client.simple_query_raw(&sql).await?);
-        while let Some(message) = messages.try_next().await? {
-            if let SimpleQueryMessage::Row(row) = message {
-                let fields = (0..row.len()).map(|at| Ok(row.try_get(at)?.map(str::to_owned)));
-                take(fields.collect::<Result<_, tokio_postgres::Error>>()?);
-            }
-        }
-        Ok(())
-    };
-    let read = tokio::time::timeout(timeout + GRACE, reading).await;
-    read.map_err(|_| silent(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
-}
-
-async fn mysql(login: &mysql::Login, name: &str, timeout: Duration) -> Result<Link, Error> {
-    let mut link = login.connect().await.map_err(Error::of_connector)?;
-    link.timeout = timeout + GRACE;
-    let limit = match link.flavor {
-        Flavor::MySql => format!("max_execution_time = {}", timeout.as_millis()),
-        Flavor::MariaDb => format!("max_statement_time = {}", timeout.as_secs_f64()),
-    };
-    for sql in [
-        &format!(
-            "SET character_set_results = utf8mb4, lock_wait_timeout = {LOCK_TIMEOUT_SECONDS}, {limit}"
-        ),
-        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
-        &format!("USE {}", Engine::MySql.quoted(name)),
-    ] {
-        link.query(sql).await.map_err(Error::of_mysql)?;
-    }
-    Ok(Link::MySql(Box::new(link)))
-}
-
-async fn mysql_rows(
-    link: &mut mysql::Connection,
-    sql: &str,
-    take: &mut dyn FnMut(Fields),
-) -> Result<(), ClientError> {
-    let has_rows = link.start(sql).await?;
-    while has_rows && let Some(row) = link.next_row().await? {
-        let fields = mysql::fields(&row).map(|field| Ok(field?.map(mysql::reader::lossy)));
-        take(fields.collect::<Result<_, ClientError>>()?);
-    }
-    Ok(())
 }

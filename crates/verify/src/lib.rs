@@ -34,7 +34,8 @@ mod scan;
 mod suspect;
 
 pub use catalog::Listed;
-pub use database::{Cause, Database, Engine, Error};
+pub use database::Database;
+pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
 pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{Options, compare};

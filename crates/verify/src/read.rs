@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::database::Fields;
+use highwater_database::Fields;
+
 use crate::form::digest;
 use crate::pair::{Key, Pair, Selection, Side};
 use crate::suspect::Row;
@@ -40,11 +41,11 @@ pub(crate) async fn hashes_by_key(
 ) -> Result<[Hashes; 2], Error> {
     let (mut sides, other) = (<[Hashes; 2]>::default(), 1 - lead);
     let sql = pair.sides[lead].hashes(range, limit);
-    databases[lead].each(&sql, &mut |row| sides[lead].add(row)).await?;
+    databases[lead].session.each(&sql, &mut |row| sides[lead].add(row)).await?;
     let keys: Vec<Key> = sides[lead].sums.keys().cloned().collect();
     for keys in keys.chunks(LOOKUP_KEYS) {
         let sql = pair.sides[other].hashes(Selection::Keys(keys), NO_LIMIT);
-        databases[other].each(&sql, &mut |row| sides[other].add(row)).await?;
+        databases[other].session.each(&sql, &mut |row| sides[other].add(row)).await?;
     }
     Ok(sides)
 }
@@ -58,7 +59,7 @@ pub(crate) async fn both<T: Default>(
 ) -> Result<[T; 2], Error> {
     let read = async |database: &mut Database, side| {
         let mut state = T::default();
-        database.each(&sql(side), &mut |row| fold(&mut state, row)).await.map(|()| state)
+        database.session.each(&sql(side), &mut |row| fold(&mut state, row)).await.map(|()| state)
     };
     // Neither query is cancelled, because its connection is needed for the next table.
     let (source, target) = tokio::join!(read(source, &pair.sides[0]), read(target, &pair.sides[1]));

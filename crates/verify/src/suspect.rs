@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
+use highwater_database::Fields;
+
 use crate::DifferenceKind;
-use crate::database::Fields;
 use crate::form::digest;
 
 /// The most versions of a source row that are remembered.

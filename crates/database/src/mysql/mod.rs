@@ -7,6 +7,7 @@ mod connection;
 mod error;
 mod login;
 pub mod reader;
+mod rows;
 mod url;
 
 pub use connection::{ClientError, Connection, Row, fields};

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::database::Fields;
+use highwater_database::Fields;
+
 use crate::pair::{Key, Pair, Selection, Side, natural};
 use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
 use crate::suspect::{Observation, Suspect};
@@ -147,7 +148,7 @@ impl Comparison<'_> {
             |column: &str| self.options.ignored_columns.iter().any(|it| name.is_column(column, it));
         loop {
             let own = source.describe(name).await?;
-            let own = own.ok_or_else(|| source.unusable("the table no longer exists"))?;
+            let own = own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
             let copy = target.describe(&report.target).await?;
             let pair = copy.map(|copy| Pair::new(&own, &copy, is_ignored));
             let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());
@@ -198,9 +199,9 @@ impl Comparison<'_> {
             let sql = pair.sides[lead].boundary(after.as_ref(), size);
             let last = self.databases[lead].rows(&sql).await?.pop();
             if replans > MAX_REPLANS || last.is_some() && last == after {
-                return Err(
-                    self.databases[lead].unusable("the key does not divide the table into ranges")
-                );
+                return Err(self.databases[lead]
+                    .session
+                    .unusable("the key does not divide the table into ranges"));
             }
             let range = Selection::Range(after.as_ref(), last.as_ref());
             let (began, limit) = (Instant::now(), size << (replans + 1));

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use highwater_database::Fields;
+
 use super::{Comparison, Open};
-use crate::database::Fields;
 use crate::pair::{Key, natural};
 use crate::read::{look_up, lookup_keys};
 use crate::suspect::{Observation, Suspect};

@@ -1,0 +1,10 @@
+//! Tables whose consumers have a wrong copy.
+
+/// A table whose consumers' copy differs from the source until an operator requests a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StaleTable {
+    /// The table's name, in the form that a snapshot request accepts.
+    pub table: String,
+    /// The cause, as a clause without row values.
+    pub reason: String,
+}

@@ -1,0 +1,81 @@
+//! The [`UrlForm`] trait, with which `highwater capture` turns a database URL into a connector.
+
+use std::collections::BTreeMap;
+
+/// The part of a connector's configuration that a URL gives.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct UrlSettings {
+    /// The name of the database, which is also the connector's default name.
+    pub database: String,
+    /// The settings that connect to the database. They override those of an existing connector.
+    pub connection: BTreeMap<String, String>,
+    /// Whether the URL names several databases, which cannot share a trail.
+    pub has_several_databases: bool,
+}
+
+/// A source's URL syntax. No method contacts the database.
+pub trait UrlForm: Send + Sync {
+    /// Returns the accepted schemes, the canonical one first. Each is also a `connector.class`,
+    /// unless [`Self::defaults`] sets another.
+    fn schemes(&self) -> &'static [&'static str];
+
+    /// Returns an example of the syntax, for error messages.
+    fn syntax(&self) -> &'static str;
+
+    /// Returns the environment variable that supplies a password which the URL omits.
+    fn password_variable(&self) -> &'static str;
+
+    /// Returns the key whose value, or whose first item, names the captured database.
+    fn database_key(&self) -> &'static str;
+
+    /// Reads a URL. `environment` looks up variables such as [`Self::password_variable`].
+    ///
+    /// # Errors
+    /// A clause about the URL, such as "it has no user". It must not quote a password.
+    fn settings(
+        &self,
+        url: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<UrlSettings, String>;
+
+    /// Returns the settings that select `tables`, or the whole database if there are none. The
+    /// names are in the database's own notation, and `*` stands for any text.
+    fn table_settings(&self, database: &str, tables: &[String]) -> BTreeMap<String, String>;
+
+    /// Returns further settings of a new connector with this name. The default has none.
+    fn defaults(&self, _connector: &str) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
+    /// Returns a sentence about the changes that are committed while the connector is not running.
+    fn retention_note(&self) -> &'static str;
+
+    /// Returns true if the database keeps something for the connector, such as a replication slot,
+    /// which [`SourceConnector::release`](crate::SourceConnector::release) frees. The default is
+    /// false.
+    fn needs_release(&self) -> bool {
+        false
+    }
+}
+
+/// Returns the regular expression that matches only this name.
+pub fn name_pattern(name: &str) -> String {
+    let escape = |letter: char| r"\.+*?()|[]{}^$,".contains(letter).then_some('\\');
+    name.chars().flat_map(|letter| escape(letter).into_iter().chain([letter])).collect()
+}
+
+/// Returns the regular expression for a name in which `*` stands for any text.
+pub fn wildcard_pattern(name: &str) -> String {
+    name.split('*').map(name_pattern).collect::<Vec<_>>().join(".*")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wildcard_matches_other_names() {
+        assert_eq!(name_pattern("a.b*,$"), r"a\.b\*\,\$");
+        assert_eq!(wildcard_pattern("a.b*,$"), r"a\.b.*\,\$");
+    }
+}

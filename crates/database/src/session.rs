@@ -1,0 +1,219 @@
+//! A read-only session on PostgreSQL or MySQL, with results as text.
+
+use std::time::Duration;
+
+use highwater_connector::ConnectorError;
+
+use crate::mysql::{ClientError, Flavor};
+use crate::postgres::LoginError;
+use crate::{Address, Engine, Fields, TextRows, mysql, postgres, texts};
+
+/// Timeout for table locks. It is short because a waiting statement also blocks those queued after
+/// it.
+const LOCK_TIMEOUT_SECONDS: u64 = 5;
+
+/// The time that a server gets to report its own statement timeout.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
+/// never reach other clients of a connection pooler. With `row_security` off, a policy causes an
+/// error instead of hiding rows.
+const POSTGRES_SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY; \
+    SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0; \
+    SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
+    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex";
+
+/// The reason for an [`Error`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// The server is unreachable, or the connection broke.
+    Connection,
+    /// The server rejected the login.
+    Login,
+    /// The user lacks a privilege.
+    Denied,
+    /// A database or table does not exist.
+    NotFound,
+    /// Any other failure of a statement, such as a timeout.
+    Statement,
+}
+
+/// The error for a failed login or statement.
+#[derive(Clone, Debug)]
+pub struct Error {
+    /// The reason.
+    pub cause: Cause,
+    /// The error code, which the source connector of this engine also uses.
+    pub code: &'static str,
+    /// The message, which begins with the database's role, such as `source`.
+    pub what: String,
+}
+
+impl Error {
+    fn of_connector(error: ConnectorError) -> Self {
+        let cause = if error.code == mysql::code::LOGIN { Cause::Login } else { Cause::Connection };
+        Self { cause, code: error.code, what: error.what }
+    }
+
+    fn of_postgres(error: &tokio_postgres::Error) -> Self {
+        let Some(server) = error.as_db_error() else {
+            let cause = std::error::Error::source(error);
+            let what = cause.map_or_else(|| error.to_string(), ToString::to_string);
+            return match what.contains("password missing") {
+                true => Self { cause: Cause::Login, code: "PG_LOGIN_REFUSED", what },
+                false => Self::of_connector(postgres::connection(what)),
+            };
+        };
+        let (cause, code) = match server.code().code() {
+            "28000" | "28P01" => (Cause::Login, "PG_LOGIN_REFUSED"),
+            "3D000" => (Cause::NotFound, "PG_LOGIN_REFUSED"),
+            "42501" => (Cause::Denied, "PG_PRIVILEGE"),
+            _ if server.severity() == "FATAL" => (Cause::Connection, postgres::code::CONNECTION),
+            _ => (Cause::Statement, "PG_STATEMENT_FAILED"),
+        };
+        Self { cause, code, what: server.message().to_owned() }
+    }
+
+    fn of_mysql(error: ClientError) -> Self {
+        let (cause, code) = match (error.is_denied(), error.is_missing()) {
+            (true, _) => (Cause::Denied, mysql::code::PRIVILEGE),
+            (_, true) => (Cause::NotFound, mysql::code::STATEMENT),
+            _ => (Cause::Statement, mysql::code::STATEMENT),
+        };
+        match error {
+            ClientError::Server(_, what) => Self { cause, code, what },
+            ClientError::Broken(error) => Self::of_connector(error),
+        }
+    }
+
+    fn in_role(self, role: &str) -> Self {
+        Self { what: format!("{role}: {}", self.what), ..self }
+    }
+}
+
+enum Link {
+    Postgres(postgres::Session),
+    MySql(Box<mysql::Connection>),
+}
+
+/// An open session that cannot change anything.
+pub struct ReadOnlySession {
+    link: Link,
+    role: &'static str,
+    timeout: Duration,
+}
+
+impl ReadOnlySession {
+    /// Logs in. `role` names the database in errors, and `timeout` limits each statement.
+    ///
+    /// # Errors
+    /// If the server is unreachable, the login is rejected, or the database does not exist.
+    pub async fn connect(
+        address: &Address,
+        role: &'static str,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let link = match address {
+            Address::Postgres(login) => postgres(login).await,
+            Address::MySql(login, name) => mysql(login, name, timeout).await,
+        };
+        Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout })
+    }
+
+    /// Returns the kind of database.
+    pub const fn engine(&self) -> Engine {
+        match self.link {
+            Link::Postgres(_) => Engine::Postgres,
+            Link::MySql(_) => Engine::MySql,
+        }
+    }
+
+    /// Runs a statement and passes on each row as it arrives.
+    ///
+    /// # Errors
+    /// As [`Self::rows`].
+    pub async fn each(&mut self, sql: &str, take: &mut dyn FnMut(Fields)) -> Result<(), Error> {
+        let done = match &mut self.link {
+            Link::Postgres(session) => postgres_rows(session, sql, self.timeout, take).await,
+            Link::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
+        };
+        done.map_err(|error| error.in_role(self.role))
+    }
+
+    /// Runs a statement and returns its rows. NULL becomes an empty string.
+    ///
+    /// # Errors
+    /// If the statement fails or the connection breaks.
+    pub async fn rows(&mut self, sql: &str) -> Result<TextRows, Error> {
+        let mut rows = Vec::new();
+        self.each(sql, &mut |row| rows.push(texts(row))).await?;
+        Ok(rows)
+    }
+
+    /// Returns the first field of a query's first row, or an empty string.
+    ///
+    /// # Errors
+    /// As [`Self::rows`].
+    pub async fn value(&mut self, sql: &str) -> Result<String, Error> {
+        Ok(self.rows(sql).await?.into_iter().flatten().next().unwrap_or_default())
+    }
+
+    /// Returns an error about a result that the caller cannot use.
+    pub fn unusable(&self, what: &str) -> Error {
+        let code = match self.engine() {
+            Engine::Postgres => "PG_STATEMENT_FAILED",
+            Engine::MySql => mysql::code::STATEMENT,
+        };
+        Error { cause: Cause::Statement, code, what: what.to_owned() }.in_role(self.role)
+    }
+}
+
+fn silent(timeout: Duration) -> Error {
+    let what = format!("the server did not answer within {} s", timeout.as_secs());
+    Error::of_connector(postgres::connection(what))
+}
+
+async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
+    let connected =
+        tokio::time::timeout(login.connect_timeout, postgres::Session::open(login)).await;
+    match connected.map_err(|_| silent(login.connect_timeout))? {
+        Ok(session) => Ok(Link::Postgres(session)),
+        Err(LoginError::Transport(error)) => Err(Error::of_connector(error)),
+        Err(LoginError::Server(error)) => Err(Error::of_postgres(&error)),
+    }
+}
+
+async fn postgres_rows(
+    session: &postgres::Session,
+    sql: &str,
+    timeout: Duration,
+    take: &mut dyn FnMut(Fields),
+) -> Result<(), Error> {
+    // The statements of one message share a transaction, which ends with the message.
+    let sql = format!(
+        "{POSTGRES_SETTINGS}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; \
+         SET LOCAL statement_timeout = {}; {sql}",
+        timeout.as_millis()
+    );
+    let read = tokio::time::timeout(timeout + GRACE, session.each(&sql, take)).await;
+    read.map_err(|_| silent(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
+}
+
+async fn mysql(login: &mysql::Login, name: &str, timeout: Duration) -> Result<Link, Error> {
+    let mut link = login.connect().await.map_err(Error::of_connector)?;
+    link.timeout = timeout + GRACE;
+    let limit = match link.flavor {
+        Flavor::MySql => format!("max_execution_time = {}", timeout.as_millis()),
+        Flavor::MariaDb => format!("max_statement_time = {}", timeout.as_secs_f64()),
+    };
+    for sql in [
+        &format!(
+            "SET character_set_results = utf8mb4, lock_wait_timeout = {LOCK_TIMEOUT_SECONDS}, {limit}"
+        ),
+        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
+        &format!("USE {}", Engine::MySql.quoted(name)),
+    ] {
+        link.query(sql).await.map_err(Error::of_mysql)?;
+    }
+    Ok(Link::MySql(Box::new(link)))
+}
