@@ -26,7 +26,7 @@ ALL = []
 
 @named(
     "unreadable-is-400",
-    "A body that cannot be read is the client's mistake: 400. Kafka Connect answers 500, with the text of a Java exception.",
+    "An unreadable request body gets 400. Kafka Connect returns 500 with the text of a Java exception.",
 )
 def _(call, difference):
     return call.judge.status == 500 and call.ours.status == 400 and call.is_unreadable
@@ -34,7 +34,7 @@ def _(call, difference):
 
 @named(
     "errors-are-json",
-    "Every refusal is JSON and says so. Kafka Connect's web server answers some without a content type, some as a page of HTML, and some with nothing.",
+    "Every error response is JSON, with that content type. Kafka Connect returns some as HTML, some without a content type and some without a body.",
 )
 def _(call, difference):
     if difference.kind == "content-type":
@@ -45,21 +45,21 @@ def _(call, difference):
 
 @named(
     "ambiguous-paths",
-    "A slash, a backslash, a per cent sign or two dots in a name are taken when they are encoded, and an empty segment is one. Kafka Connect's web server refuses all of them, so that a connector of such a name cannot be deleted there.",
+    "A name may contain an encoded slash, backslash, percent sign or `..`, and a path segment may be empty. Kafka Connect rejects such paths, so it cannot delete a connector with such a name.",
 )
 def _(call, difference):
     strange = any(part in call.path.lower() for part in ("%2f", "%5c", "%25", "%2e", "//"))
     return strange and call.judge.status == 400 and call.ours.status == 404
 
 
-@named("long-request-lines", "A request line above 32 KiB is answered with 431, and 414 there above 8 KiB.")
+@named("long-request-lines", "A request line above 32 KiB gets 431. Kafka Connect returns 414 above 8 KiB.")
 def _(call, difference):
     return call.judge.status == 414 and call.ours.status == 431
 
 
 @named(
     "no-paths-between-workers",
-    "The paths by which Kafka Connect's workers tell each other of tasks are not there; they are no client's.",
+    "The internal routes that Kafka Connect's workers use to exchange tasks do not exist.",
 )
 def _(call, difference):
     return call.method == "OPTIONS" and call.path.endswith("/tasks") and "POST" in repr(difference.judge)
@@ -67,7 +67,7 @@ def _(call, difference):
 
 @named(
     "tasks-at-once",
-    "Who makes a connector is answered with its tasks, and a connector that begins paused has tasks that are paused. Kafka Connect answers before there are any, and makes none until a paused one is resumed.",
+    "The response that creates a connector lists its tasks, and a connector that is created paused has paused tasks. Kafka Connect responds before tasks exist, and creates none until the connector is resumed.",
 )
 def _(call, difference):
     made = call.method in ("POST", "PUT") and call.ours.status == 201
@@ -77,7 +77,7 @@ def _(call, difference):
 
 @named(
     "names-stay",
-    "A configuration whose name is not the connector's is refused by PATCH as by PUT. Kafka Connect takes it, and the connector has two names from then on.",
+    "PATCH, like PUT, rejects a configuration whose `name` differs from the connector's. Kafka Connect accepts it, and the connector then has two names.",
 )
 def _(call, difference):
     return call.method == "PATCH" and call.path.endswith("/config") and call.body == '{"name": "market"}' and call.ours.status == 400
@@ -85,7 +85,7 @@ def _(call, difference):
 
 @named(
     "first-offset",
-    "A sink's group has an offset as soon as its task has begun to read, be it that of a record on which it fails. Kafka Connect stores none until a record was taken.",
+    "A sink's consumer group has an offset as soon as the task starts reading, even if the first record fails. Kafka Connect stores one only after a record has been processed.",
 )
 def _(call, difference):
     return difference.kind == "extra" and call.path.endswith("/store/offsets") and re.search(r"'kafka_offset': 0\}", repr(difference.ours))
@@ -93,7 +93,7 @@ def _(call, difference):
 
 @named(
     "offsets-of-what-exists",
-    "An offset of a sink for a topic or partition that does not exist is the client's mistake: 400, and nothing is changed. That there shall be none is done. Kafka Connect answers 500 to both, and has stored the others.",
+    "Setting a sink's offset for a missing topic or partition gets 400 and changes nothing. Removing such an offset succeeds. Kafka Connect returns 500 for both, after storing the request's other offsets.",
 )
 def _(call, difference):
     wanted = 200 if '"offset": null' in (call.body or "") else 400
@@ -101,7 +101,7 @@ def _(call, difference):
     return is_edit and (call.judge.status, call.ours.status) == (500, wanted)
 
 
-@named("control-characters", "A message does not repeat control characters, which would be those of a terminal.")
+@named("control-characters", "Error messages omit control characters, which a terminal would interpret.")
 def _(call, difference):
     return difference.kind == "names" and all(re.search(r"[\x00-\x1f]", name) for name in difference.ours)
 
@@ -110,7 +110,7 @@ def _(call, difference):
 MORE_PLUGINS = re.compile(r"io\.highwater\.|io\.debezium\.|io\.confluent\.connect\.avro\.AvroConverter")
 
 
-@named("more-plugins", "Ours comes with more: PostgreSQL, ServiceNow, and the Avro converter with a schema registry.")
+@named("more-plugins", "The list of plugins also has Highwater's own connectors and the Avro converter.")
 def _(call, difference):
     return difference.kind == "extra" and call.path.startswith("/connector-plugins") and MORE_PLUGINS.search(difference.at)
 
@@ -122,7 +122,7 @@ def is_of_definitions(call):
 
 @named(
     "more-keys",
-    "Ours says of each key that it takes: those of a producer, a consumer and the topics that are made, too, and a few of its own. Kafka Connect takes them unsaid, or has no such key.",
+    "A plugin's definition lists every accepted key, including producer, consumer and topic creation keys and Highwater's own. Kafka Connect does not list these.",
 )
 def _(call, difference):
     key = re.match(r"(?:\.configs)?\[([\w.]+)", difference.at)
@@ -133,7 +133,7 @@ def _(call, difference):
 
 @named(
     "no-standard-streams",
-    "A server has no standard input and output: the file connectors must be told a file. Kafka Connect's take their worker's streams without one.",
+    "The file connectors require `file`. Without it, Kafka Connect uses the worker's standard input or output.",
 )
 def _(call, difference):
     of_file = "[file" in difference.at and ("required" in difference.at or "errors" in difference.at)
@@ -143,7 +143,7 @@ def _(call, difference):
 
 @named(
     "retries-by-default",
-    "`errors.retry.timeout` is -1: what may pass by itself is tried again for ever, with a growing delay. Kafka Connect's 0 stops the task at the first such error.",
+    "`errors.retry.timeout` defaults to -1, so temporary errors are retried indefinitely with a growing delay. Kafka Connect's default of 0 stops the task at the first one.",
 )
 def _(call, difference):
     key = "[errors.retry.timeout" in difference.at
@@ -152,7 +152,7 @@ def _(call, difference):
 
 @named(
     "replicas-of-the-cluster",
-    "The topic of dead letters has as many replicas as the cluster gives a topic, unless `errors.deadletterqueue.topic.replication.factor` says otherwise. Kafka Connect asks for 3, which a cluster of one node refuses.",
+    "`errors.deadletterqueue.topic.replication.factor` defaults to the cluster's replication factor. Kafka Connect's default of 3 fails on a cluster of one node.",
 )
 def _(call, difference):
     key = "[errors.deadletterqueue.topic.replication.factor" in difference.at
@@ -167,13 +167,13 @@ def given(call, key):
 
 @named(
     "keys-of-another-version",
-    "A `connector.plugin.version` that is not there is an error of that key and the class. Kafka Connect shows no keys of the connector then, and no converters.",
+    "An unavailable `connector.plugin.version` is an error on that key and on the class. Kafka Connect also omits the connector's and converters' keys from its response.",
 )
 def _(call, difference):
     return bool(given(call, "connector.plugin.version"))
 
 
-@named("empty-is-absent", "An empty `key.converter` or `value.converter` is the worker's own. Kafka Connect looks for a class without name.")
+@named("empty-is-absent", "An empty `key.converter` or `value.converter` selects the worker's default. Kafka Connect looks for a class with an empty name.")
 def _(call, difference):
     at = re.match(r"\.configs\[(\w+\.converter)\]\.value\.errors|\.error_count", difference.at)
     empty = call.body and re.search(r'"(key|value)\.converter": ""', call.body)
@@ -182,7 +182,7 @@ def _(call, difference):
 
 @named(
     "short-names",
-    "Transforms and predicates may be named by the last part of their class, as connectors and converters. A class that is no transform until `$Key` or `$Value` follows is unknown; Kafka Connect calls it abstract.",
+    "Transforms and predicates can be named by their short class name. A class that lacks its `$Key` or `$Value` suffix is reported as unknown; Kafka Connect reports it as abstract.",
 )
 def _(call, difference):
     kind = given(call, "transforms.a.type")
@@ -194,7 +194,7 @@ def _(call, difference):
 
 @named(
     "chains-are-checked",
-    "A transform that names a predicate which is not there is refused, and `negate` without one is an error of that key. Kafka Connect finds the first when the task starts, and says the second of the class.",
+    "Validation rejects a transform that names an undefined predicate, and reports `negate` without a predicate on that key. Kafka Connect finds the first when the task starts, and reports the second on the class.",
 )
 def _(call, difference):
     predicate = given(call, "transforms.a.predicate") == "q" and (
@@ -206,7 +206,7 @@ def _(call, difference):
 
 @named(
     "topic-creation-is-checked",
-    "The `topic.creation.` keys are held against what topics may be. Kafka Connect finds what is wrong with them when the task starts, or when a topic is made.",
+    "Validation checks the `topic.creation.` keys. Kafka Connect finds their errors when the task starts or creates a topic.",
 )
 def _(call, difference):
     return call.path.endswith("/validate") and '"topic.creation.' in (call.body or "") and difference.at == ".error_count"
@@ -218,7 +218,7 @@ OF_CLIENTS = ("producer.override.", "consumer.override.", "admin.override.")
 
 @named(
     "client-overrides",
-    "Settings of Kafka's clients are sorted: those that lead elsewhere, or that no client knows, are errors. Ours describes one that has no effect as text, without a default, and masks what may be a login. Kafka Connect shows the definition of its client, and lets in all.",
+    "A client override that is unknown or points to another cluster is an error. One without effect is described as a string without a default, and possible credentials are masked. Kafka Connect accepts every override and shows its client's definition.",
 )
 def _(call, difference):
     has = call.path.endswith("/validate") and call.body and any(key.startswith(OF_CLIENTS) for key in json.loads(call.body))
@@ -239,7 +239,7 @@ UNKNOWN = (
 )
 
 
-@named("unknown-keys", "A key that nobody knows is an error, be it of a connector, a converter, a transform or a predicate. Kafka Connect ignores it.")
+@named("unknown-keys", "An [unknown key](#unknown-configuration-keys) is an error. Kafka Connect ignores it.")
 def _(call, difference):
     keys = [key for key in UNKNOWN if given(call, key)]
     return bool(keys) and (difference.at == ".error_count" or difference.at.startswith(tuple(f".configs[{key}]" for key in keys)))
@@ -247,7 +247,7 @@ def _(call, difference):
 
 @named(
     "unknown-fields",
-    "An offset with a field that the connector does not read is the client's mistake: 400, and nothing is changed. Kafka Connect's file source stores such a field, and a sink's are ignored.",
+    "An offset with a field that the connector does not read gets 400 and changes nothing. Kafka Connect stores the field for its file source, and ignores it for a sink.",
 )
 def _(call, difference):
     is_edit = call.method == "PATCH" and call.path.endswith("/offsets")
@@ -256,7 +256,7 @@ def _(call, difference):
 
 @named(
     "loggers-that-are",
-    "A name that can be no logger's, such as that of a Java class, changes nothing, and the answer is an empty list. Kafka Connect makes a logger of every name.",
+    "Setting the level of an impossible logger name, such as a Java class, changes nothing and returns an empty list. Kafka Connect creates a logger for any name.",
 )
 def _(call, difference):
     return call.method == "PUT" and call.path == "/admin/loggers/nowhere.x" and difference.kind == "missing"
@@ -264,7 +264,7 @@ def _(call, difference):
 
 @named(
     "topic-names-are-checked",
-    "A topic that no topic can be called is refused under its key, be it of records, of dead letters or of a sink. Kafka Connect finds that when the task runs.",
+    "Validation rejects an invalid name of a source, sink or dead-letter topic. Kafka Connect fails when the task runs.",
 )
 def _(call, difference):
     names = [given(call, key) for key in ("topic", "topics", "errors.deadletterqueue.topic.name")]
@@ -278,7 +278,7 @@ def page_with(listed):
         page = file.read()
     before, after = page.split(BEGIN)[0], page.split(END)[1]
     rows = "".join(f"| `{each.name}` | {each.reason} |\n" for each in listed)
-    return page, f"{before}{BEGIN}| name | what, and why |\n|---|---|\n{rows}{END}{after}"
+    return page, f"{before}{BEGIN}| Name | Difference |\n|---|---|\n{rows}{END}{after}"
 
 
 def main():
