@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use crate::answer::Refusal;
 
-/// Window after a rejection in which newly created clients count as part of the same start, and
-/// inherit the rejection.
+/// Clients created within this time after a rejected login fail with the same error instead of
+/// trying again, so that one start cannot lock the account.
 const SAME_START: Duration = Duration::from_secs(2);
 
 /// Time after which a login rejection is forgotten.
@@ -30,12 +30,12 @@ enum State {
     Rejected(Instant, Refusal),
 }
 
-/// The exclusive right to send credentials that may be wrong.
+/// A lock that lets only one request at a time try unverified credentials.
 pub(crate) type Trial<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 impl Account {
-    /// Waits until a client may send a request. Returns the exclusive right to try the credentials,
-    /// or `None` if they have worked since the client was `created`.
+    /// Waits until a client may send a request. Returns a lock that keeps other requests from
+    /// trying the credentials, or `None` if they have worked since the client was `created`.
     pub(crate) async fn admit(&self, created: Instant) -> Result<Option<Trial<'_>>, Refusal> {
         if self.is_accepted(created)? {
             return Ok(None);

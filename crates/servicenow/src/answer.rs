@@ -42,7 +42,8 @@ pub(crate) enum Fault {
     /// The request was not applied, and can be retried.
     #[error("{0}")]
     NotDone(String),
-    /// The request was rate-limited and not applied. The gate waits for the `Retry-After` time.
+    /// The request was rate-limited and not applied. All requests then wait for the `Retry-After`
+    /// time.
     #[error("the instance's rate limit was reached")]
     Parked,
     /// The instance ended the request with an internal error. The request may or may not have been
@@ -114,7 +115,8 @@ impl Answer {
         Ok((rows.collect(), self.count))
     }
 
-    /// Returns the rows of a list as JSON. A row whose columns are all hidden counts as hidden.
+    /// Returns the rows of a list response as JSON texts. Leaves out rows whose columns are all
+    /// hidden.
     pub(crate) fn row_texts(&self) -> Result<Vec<Box<RawValue>>, Fault> {
         let mut texts: Vec<Box<RawValue>> = self.parse()?;
         texts.retain(|text| !row::is_blank(text.get()));

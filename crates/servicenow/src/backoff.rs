@@ -54,8 +54,8 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Returns the delay after a fault, with full jitter. Waiting for `Retry-After` counts toward
-    /// neither the attempt limit nor the time limit.
+    /// Returns a random delay, up to the current backoff, to wait after a fault. Waiting for
+    /// `Retry-After` counts toward neither the attempt limit nor the time limit.
     pub(crate) fn after(&mut self, fault: &Fault) -> Duration {
         if matches!(fault, Fault::Parked) {
             self.since = None;

@@ -213,8 +213,8 @@ impl Client {
         outcome
     }
 
-    /// Classifies a response, and applies its throttling signals (429 and `Retry-After`) to the
-    /// gate.
+    /// Classifies a response, and passes a 429 status or a `Retry-After` header on to the request
+    /// limiter.
     pub(crate) fn judge(
         &self,
         response: Response<Bytes>,
@@ -237,8 +237,8 @@ impl Client {
         }
     }
 
-    /// Returns the credential header's value, replacing a token that expired or was just `refused`.
-    /// Concurrent callers share one token request.
+    /// Returns the value of the authentication header. Requests a new token if the current one has
+    /// expired or equals `refused`; concurrent callers share that request.
     async fn credential(&self, refused: Option<&str>) -> Result<String, Fault> {
         let oauth = match &self.connection.login.scheme {
             Scheme::Fixed(header) => return Ok(header.clone()),

@@ -51,8 +51,8 @@ impl Clock {
         self.0.push_front((date.duration_since(UNIX_EPOCH).unwrap_or_default(), Instant::now()));
     }
 
-    /// Returns the current second on the slowest recently observed node, or `None` before the first
-    /// reading.
+    /// Returns the instance's current time, taken from the recently seen node whose clock is
+    /// furthest behind. Returns `None` before the first reading.
     pub(crate) fn now(&self) -> Option<Second> {
         let slowest = self.0.iter().map(|(date, heard)| *date + heard.elapsed()).min()?;
         slowest.as_secs().try_into().ok().map(Second)

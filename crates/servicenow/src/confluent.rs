@@ -9,7 +9,7 @@ use crate::clock::Second;
 
 type Properties = BTreeMap<String, String>;
 
-/// Keys that only need renaming, as pairs of old and new names.
+/// Keys of Confluent's connector that have a direct equivalent, as pairs of old and new names.
 const RENAMED: &[(&str, &str)] = &[
     ("servicenow.url", "snow.url"),
     ("servicenow.user", "snow.auth.username"),
@@ -38,8 +38,8 @@ const KEPT: &str = "name tasks topics key.converter value.converter header.conve
 const DROPPED: &str = "confluent kafka reporter tables.num write.timeout.ms \
                        retry.backoff.policy retry.on.status.codes";
 
-/// A translation in progress. Its report lists the keys that are dropped or need manual
-/// translation.
+/// A translation of a Confluent configuration in progress. Its report lists the keys that are
+/// dropped or need manual translation.
 #[derive(Default)]
 struct Translator(Translation);
 

@@ -19,8 +19,8 @@ use crate::source::table::{MOD_COUNT, Table};
 /// A row version: its timestamp, and its `sys_mod_count` if it has one.
 type Version = (Second, Option<u64>);
 
-/// A comparison that first receives the records and then reads the table. It keeps the IDs of both
-/// in memory.
+/// A comparison of a topic's records with the table's rows. It receives the records first, then
+/// reads the table, and keeps the IDs of both in memory.
 pub struct Check {
     config: Config,
     table: Table,

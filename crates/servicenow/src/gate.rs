@@ -14,7 +14,8 @@ const RECOVERY: u32 = 50;
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     state: Mutex<State>,
-    /// Lock held by the next waiter, which makes admission first come, first served.
+    /// A lock that the first waiting request holds, so that requests are admitted in order of
+    /// arrival.
     queue: tokio::sync::Mutex<()>,
     freed: Notify,
 }

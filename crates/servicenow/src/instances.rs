@@ -16,8 +16,8 @@ use crate::transport::{Http, Transport};
 
 type Shared<K, V> = Arc<Mutex<HashMap<K, V>>>;
 
-/// State that all sources and sinks share, so that together they respect each instance's limits.
-/// Clones share the state.
+/// State that all sources and sinks share, so that together they respect each instance's request
+/// limits. Cloning does not copy the state.
 #[derive(Clone)]
 pub struct Instances {
     way: TransportKind,

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::keys::{self, needed};
 
-/// Seconds that an assertion is valid before and after now. By default, an instance allows no
-/// clock skew.
+/// Number of seconds before and after the current time for which a JWT is valid. The margin is
+/// needed because an instance allows no clock skew by default.
 const VALIDITY: i64 = 120;
 
 enum Key {
@@ -46,7 +46,8 @@ impl Signer {
         Ok(Self { key, header, claims })
     }
 
-    /// Creates a new assertion. The instance accepts each `jti` only once.
+    /// Creates and signs a new JWT for a token request. The instance accepts each JWT ID (`jti`)
+    /// only once.
     pub(crate) fn assertion(&self) -> Option<String> {
         let (mut claims, now) = (self.claims.clone(), jiff::Timestamp::now().as_second());
         claims["iat"] = (now - VALIDITY).into();

@@ -119,7 +119,7 @@ pub(crate) fn count(config: &Config, key: &str) -> usize {
     config.int(key).try_into().unwrap_or_default()
 }
 
-/// Returns the value of a key that is required because of the value of the key `by`.
+/// Returns the value of `key`, or an error that names `by` as the setting that requires it.
 pub(crate) fn needed<'a>(config: &'a Config, key: &str, by: &str) -> Result<&'a str, Problem> {
     let missing = || Problem::new(key, format!("is required with {by}={}", config.text(by)));
     config.given(key).ok_or_else(missing)

@@ -13,10 +13,11 @@ use crate::call::pair;
 use crate::jwt::Signer;
 use crate::keys::{self, ensure};
 
-/// Margin before its expiry at which a token is replaced.
+/// A token is replaced this long before it expires.
 const EARLY: Duration = Duration::from_secs(30);
 
-/// Token lifetime in seconds, if the response gives none. `LONGEST_LIFETIME` caps a given one.
+/// Lifetime of a token in seconds, if the token response states none. A stated lifetime is capped
+/// at `LONGEST_LIFETIME`.
 const LIFETIME: u64 = 1_800;
 const LONGEST_LIFETIME: u64 = 86_400;
 

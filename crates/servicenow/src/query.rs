@@ -1,7 +1,8 @@
 //! Encoded queries: terms joined by `^` (and), `^OR`, and `^NQ` between whole alternatives.
 
-/// The operators of "Operators available for filters and queries" and of `GlideRecord.addQuery`,
-/// and those that the list filter generates. An entry also covers longer names, such as `INSTANCEOF`.
+/// The operators that an encoded query may use, from ServiceNow's page "Operators available for
+/// filters and queries", `GlideRecord.addQuery` and the list filter. Entries are prefixes, so `IN`
+/// also covers `INSTANCEOF`.
 const OPERATORS: &str = "=,!=,<,>,*,!*,%,BETWEEN,LIKE,NOT LIKE,STARTSWITH,ENDSWITH,IN,NOT IN,ISEMPTY,\
     ISNOTEMPTY,EMPTYSTRING,ANYTHING,SAMEAS,NSAMEAS,GT_FIELD,LT_FIELD,GT_OR_EQUALS_FIELD,\
     LT_OR_EQUALS_FIELD,DYNAMIC,ON,NOTON,RELATIVE,DATEPART,MORETHAN,LESSTHAN,CONTAINS,\
@@ -12,7 +13,8 @@ const OPERATORS: &str = "=,!=,<,>,*,!*,%,BETWEEN,LIKE,NOT LIKE,STARTSWITH,ENDSWI
 const SEARCHES: [&str; 5] =
     ["123TEXTQUERY321", "123TEXTINDEXGROUP321", "IR_AND_QUERY", "IR_OR_QUERY", "IR_AND_OR_QUERY"];
 
-/// Names that a filter can test although they are not columns, so they cannot be probed as such.
+/// Names that a query can test although they are not columns. The check that queried columns exist
+/// skips them.
 const PSEUDO_COLUMNS: [&str; 3] = ["variables", "questions", "sys_tags"];
 
 /// Placeholder for a doubled caret, which is part of a value, while a query is split into terms.
@@ -61,9 +63,9 @@ impl Term {
         Ok(Self { column: column.to_owned(), test: test.to_owned() })
     }
 
-    /// Returns terms with the same kind of operator that no row can satisfy. If rows come back, the
-    /// instance has dropped the terms. The kind matters because range and search operators need a
-    /// different permission than equality.
+    /// Builds a query that no row can match, on this term's column and with the same kind of
+    /// operator. If it returns rows, the instance ignores the term. The kind matters because range
+    /// and search operators need a different permission than equality.
     pub(crate) fn contradiction(&self) -> String {
         let Self { column, test } = self;
         let searches =
@@ -83,13 +85,13 @@ impl Term {
     }
 }
 
-/// One alternative of a query.
+/// One of the alternatives that `^NQ` separates in an encoded query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Branch {
-    /// Conditions on the table, each followed by `^`.
+    /// Conditions on the queried table itself, each followed by `^`.
     own: String,
-    /// Everything from the first `JOIN` on, each term preceded by `^`. A join takes all later
-    /// conditions for its own table (`JoinQuery` in ServiceNow's PySNC), so it must stay last.
+    /// The terms from the first `JOIN` on, each preceded by `^`. They must stay last, because all
+    /// conditions after a join apply to the joined table (`JoinQuery` in ServiceNow's PySNC).
     joins: String,
 }
 

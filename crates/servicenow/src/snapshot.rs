@@ -18,19 +18,19 @@ use crate::source::table::{PREFIX, Range, Table};
 /// Maximum length of a condition in bytes, which keeps an offset under 4 kB (rule P9).
 const LONGEST_CONDITION: usize = 2_000;
 
-/// The keys of an alias that identify its offset, and the required `topic`.
+/// The per-table settings that determine a table's offset, plus `topic`, which is required.
 const IDENTIFYING: [&str; 5] = ["name", "topic", "query", "query.domain", "timestamp.field"];
 
-/// The rows to read again.
+/// A snapshot request: the tables and rows to read again.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Request<'a> {
     /// Table names or aliases.
     pub tables: &'a [String],
-    /// The first timestamp, as `yyyy-MM-dd HH:mm:ss` in UTC.
+    /// The earliest row timestamp to read, as `yyyy-MM-dd HH:mm:ss` in UTC.
     pub since: Option<&'a str>,
-    /// The last timestamp.
+    /// The latest row timestamp to read.
     pub until: Option<&'a str>,
-    /// An encoded query.
+    /// An encoded query that the rows must match.
     pub condition: Option<&'a str>,
 }
 
@@ -133,8 +133,8 @@ impl Snapshots {
         self.0.iter().filter_map(cancelled).collect()
     }
 
-    /// Returns the latest snapshot of each alias, in the form of a database source's report.
-    /// `names` selects tables or aliases, unless it is empty.
+    /// Returns the status of each table's latest snapshot, in the same JSON form as for database
+    /// sources. A non-empty `names` selects tables or aliases.
     pub fn report(&self, names: &[String]) -> Value {
         let entry = |stored: &Stored| {
             let Snapshot { request, state, rows, hidden_rows, reason, .. } =

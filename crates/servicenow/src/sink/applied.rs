@@ -9,10 +9,12 @@ use super::write::is_guid;
 use crate::clock::Second;
 use crate::row::stored;
 
-/// The default length of a string column. A shorter prefix is not taken for a truncated value.
+/// The default length of a string column. A returned value that is shorter than this is never
+/// treated as truncated.
 const SHORTEST_COLUMN: usize = 40;
 
-/// Journal columns of `task`, for sinks that do not read the dictionary.
+/// The journal columns of the `task` table. The sink assumes these if it does not read the
+/// dictionary.
 const JOURNALS: [&str; 3] = ["comments", "work_notes", "comments_and_work_notes"];
 
 /// The effect of a write on one column, as far as the response shows it.
@@ -31,7 +33,7 @@ pub(super) fn is_readable(column: &str, internal_type: &str) -> bool {
     !is_secret && !internal_type.starts_with("journal") && !JOURNALS.contains(&column)
 }
 
-/// Classifies a column's cell in the response against the value that was sent. `internal_type` is
+/// Compares the value that was sent for a column with the value in the response. `internal_type` is
 /// empty if the dictionary is not read.
 pub(super) fn effect(sent: &str, cell: Option<&Value>, internal_type: &str) -> Effect {
     let Some(value) = cell.map(stored).and_then(Value::as_str) else { return Effect::Unknown };
@@ -89,7 +91,7 @@ fn is_equivalent(sent: &str, shown: &str) -> bool {
         || sent.split_once(['T', ' ']).is_some_and(|(day, _)| is_day(day, shown))
 }
 
-/// Returns whether a date column holds the day of a timestamp.
+/// Returns true if `day` is a valid date and equals the returned value `shown`.
 fn is_day(day: &str, shown: &str) -> bool {
     day == shown && Second::parse(&format!("{day} 00:00:00")).is_some()
 }

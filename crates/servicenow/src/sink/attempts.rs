@@ -15,7 +15,7 @@ use crate::call::Call;
 use crate::counters;
 use crate::error::Error;
 
-/// The outcome of a request that reached the instance, or may have.
+/// The outcome of a request that reached, or may have reached, the instance.
 pub(super) enum Sent {
     Done(Answer),
     Refused(Refusal),
@@ -26,7 +26,7 @@ pub(super) struct Attempts<'a> {
     engine: &'a Engine,
     job: &'a Job,
     pub(super) backoff: Backoff,
-    /// Number of 500 responses from the instance itself.
+    /// Number of 500 responses that came from the instance and not from a gateway.
     internal_errors: usize,
 }
 
@@ -115,8 +115,8 @@ impl<'a> Attempts<'a> {
         sleep(time).await;
     }
 
-    /// Waits before a retry. If the instance has ended the request, waits only for the backoff.
-    /// Otherwise waits until the request can no longer be running.
+    /// Waits before a retry. The backoff is enough if the instance has ended the request. Otherwise
+    /// the wait lasts until the request cannot be running any more.
     pub(super) async fn pause_or_settle(&mut self, fault: &Fault) {
         match fault {
             Fault::Failed(_) => self.pause(fault).await,

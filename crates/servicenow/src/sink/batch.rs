@@ -16,8 +16,8 @@ use crate::call::{Call, JSON};
 use crate::client::{Client, RequestPermit};
 use crate::error::Error;
 
-/// Maximum body size of a batched request, in bytes. Larger ones are sent alone, so that a hundred
-/// stay below the API's 5 MB limit.
+/// Maximum body size of a request in a batch, in bytes, so that 100 requests stay below the Batch
+/// API's 5 MB limit. Larger requests are sent alone.
 const MAX_BATCHED_BODY_BYTES: usize = 32 << 10;
 
 type Item = (Call, oneshot::Sender<Result<Answer, Fault>>);
@@ -26,7 +26,8 @@ pub(super) struct Batcher {
     client: Arc<Client>,
     size: usize,
     items: mpsc::Sender<Item>,
-    /// The task that collects batches. Dropping it also aborts the batches in flight.
+    /// The background task that groups requests into batches. Dropping it also aborts the batches
+    /// in flight.
     _gatherer: JoinSet<()>,
 }
 

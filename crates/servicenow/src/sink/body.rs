@@ -12,8 +12,8 @@ use super::write::ID_HEADER;
 use crate::clock::Second;
 use crate::keys::{choice, ensure};
 
-/// Fields that are not sent by default. Setting the instance's own timestamps would hide the change
-/// from every poller.
+/// System fields that are not sent by default. A write that set their timestamps could be missed by
+/// connectors that poll the table.
 const RESERVED: [&str; 7] = [
     "sys_id",
     "sys_created_on",

@@ -13,8 +13,8 @@ use crate::client::Client;
 use crate::dictionary::{self, Definition};
 use crate::error::Error;
 
-/// Cache lifetime of a definition that has all of a write's columns. `UNKNOWN_FOR` applies if a
-/// column is missing.
+/// Time for which a table definition is cached if it has all the columns being written. The shorter
+/// `UNKNOWN_FOR` applies if a column is missing.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
 const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 

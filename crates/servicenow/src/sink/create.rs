@@ -87,8 +87,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Creates or updates the row with the record's correlation value. A POST is sent only after an
-    /// empty lookup that began once all earlier POSTs had settled.
+    /// Creates or updates the row that has the record's correlation value. To avoid duplicates, a
+    /// row is created only if a lookup finds none after all earlier create requests have ended.
     async fn create_correlated(&mut self, write: &Write, column: &str) -> Outcome {
         let value = write.body.get(column).filter(|it| is_literal(it) && it.len() <= LONGEST_VALUE);
         let unusable =

@@ -38,8 +38,8 @@ pub(super) struct State {
     pub(super) lanes: Lanes,
     /// The running jobs, by job number.
     pub(super) at_work: BTreeMap<u64, Work>,
-    /// Receipts for reports that are not in the log yet. No offset advances until those reports are
-    /// stored.
+    /// Pending acknowledgements of success and error reports. No offset advances until those
+    /// reports are stored in the log.
     pub(super) receipts: Vec<Receipt>,
     /// The error that ends the task.
     pub(super) failure: Option<ConnectorError>,
@@ -47,7 +47,7 @@ pub(super) struct State {
     pub(super) is_in_doubt: bool,
     pub(super) written: u64,
     pub(super) rejected: u64,
-    /// Describes the last write that was not applied completely.
+    /// A description of the last write that the instance applied only in part.
     pub(super) unapplied: Option<String>,
 }
 

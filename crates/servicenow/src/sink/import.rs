@@ -12,10 +12,10 @@ use super::writer::Writer;
 use crate::answer::{Answer, Fault, Refusal, excerpt, misshapen};
 use crate::call::Call;
 
-/// The message of a row that was ignored because its target already has all its values.
+/// The message with which an import reports that it ignored a row because nothing would change.
 const UNCHANGED: &str = "No field values changed";
 
-/// The result of one transform map.
+/// The result of running one of the instance's transform maps on an imported row.
 #[derive(Debug, Deserialize)]
 pub(super) struct Transformed {
     status: String,

@@ -12,13 +12,13 @@ use super::settings::Settings;
 use super::write::{Operation, Write};
 use crate::error::change_offsets;
 
-/// Maximum number of queued records. It is large because records arrive partition by partition,
-/// while the lanes (ordered queues of records) are written in parallel.
+/// Maximum number of queued records. It is large because records arrive one partition at a time,
+/// while many partitions should be written in parallel.
 pub(super) const MOST_RECORDS: usize = 10_000;
 pub(super) const MOST_BYTES: usize = 32 << 20;
 
-/// The identity of a lane, a queue whose records are written in order, one at a time. It consists
-/// of a partition and a key that distinguishes the partition's lanes.
+/// The identity of a lane: a partition and an ordering key. The records of one lane are written in
+/// order, one at a time.
 type Lane = (TopicPartition, Bytes);
 
 /// The time at which a partition was assigned to this task.
@@ -27,7 +27,7 @@ pub(super) struct Opened {
     pub(super) at: Instant,
     /// The assignment time in Unix milliseconds, comparable with record timestamps.
     pub(super) millis: i64,
-    /// The time before which nothing is written, so that earlier writes can settle.
+    /// Writes wait until this time, so that requests of the partition's previous owner can finish.
     pub(super) unsettled_until: Instant,
 }
 
@@ -39,8 +39,8 @@ pub(super) struct Job {
     pub(super) write: Result<Write, String>,
     pub(super) opened: Opened,
     lane: Lane,
-    /// Whether the job may start before earlier records of its partition are complete. If such an
-    /// earlier record hangs or fails, this job's record is redelivered, even after a clean stop.
+    /// Whether the job may start before earlier records of its partition are complete. If one of
+    /// those hangs or fails, this job's record is delivered again, even after a clean stop.
     may_overtake: bool,
 }
 
@@ -82,8 +82,8 @@ struct Partition {
     incomplete: BTreeSet<u64>,
     /// The highest number of any job that has started.
     begun: u64,
-    /// Whether only jobs below `begun` may start, so that the completed records end up without
-    /// gaps.
+    /// Whether the partition is being drained. Only jobs numbered below `begun` may then start, so
+    /// that no unwritten record remains before a written one.
     is_draining: bool,
 }
 

@@ -24,8 +24,8 @@ impl From<Answer> for Written {
     }
 }
 
-/// Converts an error response into a successful write, for cases where the table is already in the
-/// intended state.
+/// Treats an error response as a successful write. Used when the table is already in the intended
+/// state.
 impl From<Refusal> for Written {
     fn from(Refusal { status, request_id, .. }: Refusal) -> Self {
         Self { status, request_id, ..Self::default() }
@@ -36,7 +36,8 @@ impl From<Refusal> for Written {
 pub(super) enum WriteFailure {
     /// A failure of this record only, which `behavior.on.api.errors` handles.
     Rejected(Rejection),
-    /// A failure that would affect every record, so no record is sent to an error topic for it.
+    /// A failure that would affect every record. It stops the task instead of sending the record to
+    /// an error topic.
     Fatal(Error),
 }
 

@@ -27,10 +27,11 @@ pub(super) struct Operations {
     /// Name of the header; empty if no header is read.
     pub(super) header: String,
     pub(super) is_header_required: bool,
-    /// Whether the operation header is also obeyed on another sink's report records, where it
+    /// Whether to obey the operation header on report records of another sink, where it only
     /// describes a past write.
     pub(super) obeys_reports: bool,
-    /// The operation of a record without the header; `None` infers it from key and value.
+    /// The operation for a record without the header. With `None`, it is inferred from the record's
+    /// key and value.
     pub(super) fixed: Option<Operation>,
 }
 

@@ -61,8 +61,8 @@ impl WritingTask {
         })
     }
 
-    /// Notes that a job's request may still be running, so that this server's next task for the
-    /// partition waits for it.
+    /// Records that a job's request may still be running on the instance, so that the partition's
+    /// next task on this server waits for it.
     fn abandon(&self, work: &Work) {
         let place = (self.config.connector().to_owned(), work.job.record.original.from.clone());
         let mut unsettled = self.instances.unsettled.lock();

@@ -120,8 +120,8 @@ fn table(record: &SinkRecord, routing: &Routing) -> Result<String, String> {
     }
 }
 
-/// Returns the row ID and the operation. A create or delete is never inferred from a record that
-/// may mean something else.
+/// Returns the ID of the record's row and the operation to apply. Fails instead of inferring a
+/// create or delete from an ambiguous record.
 fn target(
     record: &SinkRecord,
     value: Option<&Fields>,
@@ -204,7 +204,7 @@ fn check_tombstone(record: &LogRecord) -> Result<(), String> {
     }
 }
 
-/// Rejects a record that seems to name a row in a way that is not understood.
+/// Rejects a record that appears to contain a row ID in an unsupported field or form.
 fn check_no_id(
     record: &SinkRecord,
     value: Option<&Fields>,

@@ -28,7 +28,8 @@ const LOOK_UP: usize = 20;
 /// Maximum number of fields named in a rejection.
 const NAMED: usize = 10;
 
-/// Maximum length of the column list in a URL, in bytes. Beyond that, all columns are requested.
+/// Maximum length of the column list in a URL, in bytes. If the list is longer, all columns are
+/// requested.
 const LONGEST_FIELD_LIST: usize = 2_000;
 
 /// The rows that a lookup by column value matched.
@@ -186,8 +187,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Handles a 404. If an earlier delivery may have `deleted` the row, the 404 counts as success,
-    /// unless the row is only hidden.
+    /// Handles a 404 response. It counts as success if an earlier delivery may have deleted the row
+    /// (`deleted`), unless the row exists and is only hidden from the user.
     async fn not_found(
         &mut self,
         write: &Write,
@@ -205,7 +206,7 @@ impl Writer<'_> {
         if passes { Ok(refusal.into()) } else { Err(Rejection::Refused(refusal).into()) }
     }
 
-    /// Builds a write whose response has the row's identity and the columns to compare.
+    /// Builds a write request that asks for the row's ID and the written columns in its response.
     pub(super) fn call(&self, method: Method, path: &str, body: &Body) -> Call {
         let settings = &self.engine.settings;
         let mut fields = BTreeSet::from(["sys_id"]);

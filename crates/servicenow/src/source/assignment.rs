@@ -3,7 +3,7 @@
 
 use sha2::{Digest, Sha256};
 
-/// Divides the aliases among at most `max` tasks. Tasks without an alias are omitted.
+/// Divides the table aliases among at most `max` tasks, and returns no empty group.
 pub(super) fn divide<'a>(aliases: &[&'a str], max: usize) -> Vec<Vec<&'a str>> {
     let tasks = 0..max.min(aliases.len());
     let owner = |alias| tasks.clone().max_by_key(|task| Sha256::digest(format!("{alias}#{task}")));

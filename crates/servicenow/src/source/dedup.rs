@@ -9,8 +9,8 @@ use super::table::{MOD_COUNT, Table};
 use crate::clock::Second;
 use crate::row::{Row, stored};
 
-/// Returns a hash that distinguishes row versions with the same timestamp. It covers the ID and
-/// `sys_mod_count`, or the whole row if those are not sufficient.
+/// Returns a hash that tells apart row versions with the same timestamp. It covers the ID and
+/// `sys_mod_count`, or the whole row if those two do not identify a version.
 pub(super) fn version(row: &Row, table: &Table) -> u128 {
     let text = match row.text(MOD_COUNT).filter(|it| !it.is_empty() && table.has_unique_ids()) {
         Some(count) => format!("{count} {}", row.text(&table.id_column).unwrap_or_default()),

@@ -20,7 +20,7 @@ use crate::query::{escaped, is_literal};
 /// Maximum number of IDs in one lookup, which must fit into a URL.
 const IDS_AT_ONCE: usize = 100;
 
-/// The pause while the instance's clock has not reached a new second.
+/// Time to wait before checking again whether the instance's clock has reached the next second.
 const CLOCK_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,8 +67,9 @@ impl Feeds {
         Self { client, table, queue: readers.into_iter().map(scheduled).collect() }
     }
 
-    /// Sends events until a read fails or the receiver is dropped. The first event shows that the
-    /// table's probe has passed. The next page is requested only once the channel has room.
+    /// Reads pages and sends them as events until a read fails or the receiver is dropped. The
+    /// first event is sent after the table's startup checks. A page is requested only when the
+    /// channel has room.
     pub(super) async fn run(mut self, events: mpsc::Sender<Result<Event, Error>>) {
         while let Ok(room) = events.reserve().await {
             let event = self.next().await;

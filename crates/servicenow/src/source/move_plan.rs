@@ -46,8 +46,8 @@ pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.text("fingerprint") == right.text("fingerprint")).then_some(order)
 }
 
-/// Builds the plan for an accepted offset move. The instance keeps only the current version of a
-/// row, so the log cannot show what a rewind will deliver.
+/// Builds the plan that describes an accepted offset move. It does not count the records of a
+/// rewind, because the instance keeps only the current version of each row.
 pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool) -> MovePlan {
     let (name, overlap) = (&table.name, table.overlap);
     let time = offset.as_ref().and_then(|it| it.text("timestamp"));

@@ -31,7 +31,8 @@ pub(super) const FIELDS: [&str; 18] = [
 /// The offset version that is compatible with OSO's connector.
 const VERSION: &str = "1";
 
-/// The offset version for state that an earlier release would silently drop (rule P9).
+/// The offset version used when the offset has fields that release 0.1.0 would silently drop (rule
+/// P9).
 const EXTENDED_VERSION: &str = "2";
 
 /// The phase of a table: still backfilling, or caught up. The table is read in the same way in both
@@ -83,7 +84,7 @@ pub(crate) struct Snapshot {
     pub(crate) range: Range,
     pub(crate) state: SnapshotState,
     pub(crate) rows: u64,
-    /// A lower bound of the rows in the range that the instance hid.
+    /// The minimum number of rows that access rules hid from this snapshot.
     pub(crate) hidden_rows: usize,
     /// The cause of a failure.
     pub(crate) reason: String,
@@ -138,13 +139,14 @@ impl Snapshot {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Offset {
-    /// The greatest cursor among the rows emitted as changes.
+    /// The timestamp and ID of the newest row that was emitted as a change.
     pub(super) cursor: Option<Cursor>,
     pub(super) phase: Phase,
     fingerprint: String,
-    /// A lower bound of the rows that the instance hid since the last complete snapshot began.
+    /// The minimum number of rows that access rules have hidden since the last complete snapshot
+    /// began.
     pub(super) hidden_rows: usize,
-    /// The greatest cursor among the emitted `sys_audit_delete` rows.
+    /// The timestamp and ID of the newest `sys_audit_delete` row that was emitted.
     pub(super) deletes: Option<Cursor>,
     pub(crate) snapshot: Option<Snapshot>,
 }
@@ -191,7 +193,7 @@ impl Offset {
         })
     }
 
-    /// Parses an operator's offset, in which only the timestamp is required.
+    /// Parses an offset that an operator supplied. Only its timestamp is required.
     pub(super) fn completed(wanted: &SourceOffset, table: &Table) -> Result<Self, String> {
         let mut whole = Self::of(None, table)?.offset();
         whole.set("version", VERSION);

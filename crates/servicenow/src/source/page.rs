@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::query::{escaped, is_literal};
 use crate::row::Row;
 
-/// A row with its cursor. It is kept as JSON text, which takes a fraction of the memory of parsed
+/// A row with its sort position. It is kept as JSON text, which needs far less memory than parsed
 /// cells.
 #[derive(Debug)]
 pub(crate) struct PositionedRow {
@@ -38,7 +38,7 @@ pub(super) struct Page {
     pub(super) evidence: Evidence,
     /// The cause of the first skipped row.
     pub(super) skipped: Option<Error>,
-    /// Listed columns, each with the number of rows that lack it.
+    /// The configured columns that some rows lack, each with the number of those rows.
     pub(super) missing: BTreeMap<String, usize>,
 }
 
@@ -46,11 +46,12 @@ pub(super) struct Page {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageRequest {
     pub(super) limit: usize,
-    /// Whether to request the total count, which makes the instance scan the whole window.
+    /// Whether to request the number of matching rows, which makes the instance scan the whole
+    /// queried range.
     pub(super) counts: bool,
 }
 
-/// Makes one attempt to fetch the first page of a window.
+/// Makes one attempt to fetch the first page of a range of rows.
 pub(super) async fn fetch(
     client: &Client,
     table: &Table,
@@ -68,8 +69,8 @@ pub(super) async fn fetch(
     place(texts, table, window, evidence).await.map_err(Fault::Fatal)
 }
 
-/// Sends a list request. If a gateway removed the count header and `counted` is given, counts that
-/// query's rows with a separate request.
+/// Sends a list request. If a gateway removed the count header, a second request counts the rows of
+/// the query `counted`, if one is given.
 async fn list(
     client: &Client,
     table: &Table,
@@ -84,7 +85,7 @@ async fn list(
     Ok(Answer { count: Some(count), ..client.ask(call).await? })
 }
 
-/// Returns how many of the first `limit` rows that match `terms` are counted but not returned.
+/// Returns how many of the first `limit` rows that match `terms` are hidden by access rules.
 pub(super) async fn hidden_rows(
     client: &Client,
     table: &Table,
@@ -97,8 +98,8 @@ pub(super) async fn hidden_rows(
     Ok(answer.count.unwrap_or(0).min(limit).saturating_sub(answer.row_texts()?.len()))
 }
 
-/// Checks whether the first row of a window is too large for any response. If so, returns a page
-/// that skips the row, or the error.
+/// Checks whether the first row of a range exceeds the response size limit on its own. If so,
+/// returns an error, or a page that skips the row if the settings allow that.
 pub(super) async fn oversized(
     client: &Client,
     table: &Table,

@@ -22,9 +22,9 @@ use crate::counters::{self, Counters};
 use crate::error::Error;
 use crate::query::is_literal;
 
-/// Time after which a table's time zone and query terms are validated again. If daylight saving
-/// time moves the instance off UTC, query windows skip an hour. This time is shorter than that, so
-/// the first row after the gap always triggers a new validation.
+/// Interval at which a table's time zone and query are validated again. A switch to daylight saving
+/// time could make queries skip an hour of rows; a shorter interval detects the switch at the first
+/// row after it.
 const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
 /// Number of successful pages after which a reduced page limit is doubled.
@@ -46,29 +46,30 @@ pub(crate) struct Reader {
     client: Arc<Client>,
     pub(super) table: Arc<Table>,
     counters: Counters,
-    /// The position before which rows are not read again.
+    /// The position up to which reading is final. Earlier rows are not read again.
     settled: RowBoundary,
-    /// The last second in which a row was found. Querying the empty range after it again is cheap,
-    /// and detects rows that appear there however late.
+    /// The timestamp of the newest row found. Each poll queries again from here, which is cheap
+    /// while the range is empty and finds rows that become visible late.
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
     /// The result of evaluating the previous page.
     verdict: PageOutcome,
     ask: PageRequest,
-    /// Whether the current pass over the table requests a row count only when a page is
-    /// inconclusive without one.
+    /// Whether the current poll omits row counts, and requests one only if a page is inconclusive
+    /// without it.
     spares_counts: bool,
     good_pages: u32,
     dedup: Dedup,
     vetted: Option<Instant>,
-    /// The time of the last probe that found no row to test with, if no row has arrived since.
+    /// The time at which validation last found the table empty. `None` once a row has arrived.
     probed_in_vain: Option<Instant>,
-    /// Listed columns that no row has had yet.
+    /// Configured columns that have not appeared in any row yet.
     unseen_columns: Vec<String>,
-    /// The last second up to which hidden rows have already been counted.
+    /// The timestamp up to which rows hidden by access rules have been counted.
     counted_until: Option<Second>,
-    /// The last page that was checked for hidden rows, which an idle table repeats at every poll.
+    /// The page that was last checked for hidden rows. An idle table returns the same page at every
+    /// poll, which needs no second check.
     last_checked: Option<(RowBoundary, usize, Option<usize>)>,
     pub(super) standing: watch::Sender<ReadStatus>,
 }
@@ -98,8 +99,8 @@ impl Reader {
         }
     }
 
-    /// Probes the table and begins the first pass over it. Returns the horizon: the last second
-    /// that the pass will read.
+    /// Validates the table and begins the first poll. Returns the latest row timestamp that this
+    /// poll will read.
     pub(crate) async fn open(&mut self) -> Result<Second, Error> {
         self.probe().await?;
         self.begin_sweep()?;
@@ -110,7 +111,8 @@ impl Reader {
         TableValidator { client: &self.client, table: &self.table }
     }
 
-    /// Samples and validates the table. The first request also initializes the clock.
+    /// Reads sample rows and validates the table's settings against them. The first response also
+    /// gives the instance's time.
     async fn probe(&mut self) -> Result<(), Error> {
         let sample = self.vetting().sample().await?;
         self.unseen_columns.retain(|column| sample.iter().all(|row| !row.0.contains_key(column)));
@@ -126,7 +128,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns the latest second that ended at least the safety lag ago.
+    /// Returns the latest row timestamp that may be read now: the instance's time minus the safety
+    /// lag.
     fn horizon_now(&self) -> Result<Second, Error> {
         Ok(self.client.now()?.minus(self.table.lag + 1))
     }
@@ -149,8 +152,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Ends a pass over the table that has reached its last second. Returns the pause before the
-    /// next pass.
+    /// Ends a poll that has read its whole range. Returns the pause before the next poll.
     pub(super) fn end_sweep(&mut self) -> Result<Duration, Error> {
         let settled = self.anchor.min(Some(self.horizon.minus(self.table.overlap)));
         if let Some(second) = settled.filter(|second| *second >= self.settled.second()) {
@@ -167,7 +169,8 @@ impl Reader {
         Ok(if has_caught_up { self.table.interval } else { Duration::ZERO })
     }
 
-    /// Begins the next pass over the table. Returns false if no further second has ended yet.
+    /// Begins the next poll. Returns false if the instance's clock has not advanced by a second
+    /// yet.
     pub(super) async fn sweep_again(&mut self) -> Result<bool, Error> {
         if self.horizon_now()? == self.horizon {
             return Ok(false);
@@ -178,8 +181,7 @@ impl Reader {
         self.begin_sweep().map(|()| true)
     }
 
-    /// Returns the next page's rows that have not been seen before, or `None` at the end of the
-    /// current pass over the table.
+    /// Returns the unseen rows of the next page, or `None` at the end of the current poll.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
@@ -230,8 +232,8 @@ impl Reader {
     }
 
     /// Counts the rows that access rules hid between `from` and the new read position. A short page
-    /// alone is no proof, because the instance may cap pages and rows change between its count and
-    /// its page.
+    /// does not prove hidden rows, because the instance may cap the page size, and rows can change
+    /// during a request.
     async fn count_hidden(&mut self, from: RowBoundary, evidence: &Evidence) -> usize {
         let (&Evidence { limit, rows, count, .. }, to) = (evidence, self.sweep.from.clone());
         let expected = count.map_or(limit, |count| count.min(limit));
@@ -317,8 +319,8 @@ impl Reader {
         Ok(None)
     }
 
-    /// Reduces the page size if rows were too many, and the window if the query was too slow.
-    /// Returns false if neither can help.
+    /// Reduces the page size after a response that was too large, and the time range after a query
+    /// that was too slow. Returns false if neither can be reduced.
     fn ask_for_less(&mut self, fault: &Fault, can_shrink: bool, is_repeat: bool) -> bool {
         let (is_narrowed, shrinks) = match fault {
             Fault::Cancelled(_) => {

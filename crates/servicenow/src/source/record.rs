@@ -52,8 +52,8 @@ impl Records {
         self.rows.version.into()
     }
 
-    /// Builds the record for a row. `repeats_from` is the first second that a restart could read
-    /// again.
+    /// Builds the record for a row. `repeats_from` is the earliest row timestamp that a restart
+    /// could read again.
     pub(super) fn make(
         &mut self,
         feed: Feed,

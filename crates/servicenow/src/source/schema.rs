@@ -149,13 +149,13 @@ pub(super) fn structure(
     Ok(SchemaAndValue::of(schema.clone(), filled.into()))
 }
 
-/// Returns the display value that replaces a cell under `display.value=true`.
+/// Returns a cell's display value if `display.value=true` applies to its column.
 fn displayed<'a>(column: &str, cell: &'a Json, table: &Table) -> Option<&'a Json> {
     let is_replaced = table.cells == Cells::Displayed && !table.version_columns().contains(&column);
     cell.get("display_value").filter(|it| is_replaced && !it.is_null())
 }
 
-/// Returns a cell of a map as OSO's connector writes it.
+/// Converts a cell for a schemaless map, in the same form as OSO's connector.
 fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
     let is_bare = cell["display_value"].is_null() && cell["link"].is_null();
     if is_bare || table.cells == Cells::Displayed {

@@ -10,39 +10,42 @@ use super::window::{RowBoundary, Window};
 use crate::clock::Second;
 use crate::error::Error;
 
-/// Maximum number of rows that the instance is trusted to have scanned when it returns an empty
-/// page. The instance may silently cap a larger page limit.
+/// The largest page size that the instance is assumed to honour. It may silently cap a larger one,
+/// so an empty page proves nothing beyond this many rows.
 const TRUSTED_PAGE: usize = 1_000;
 
-/// Maximum page size for a window that cannot be split. This is the API's default limit.
+/// Maximum page size for a range of rows that cannot be split further. This is the API's default
+/// limit.
 const LONGEST_PAGE: usize = 10_000;
 
-/// Number of empty query windows after which a reduced window width is doubled. `FILLED_WINDOWS`
-/// applies to windows with rows.
+/// Number of empty query ranges after which a reduced range width is doubled. `FILLED_WINDOWS` is
+/// the same for ranges with rows.
 const EMPTY_WINDOWS: u32 = 2;
 const FILLED_WINDOWS: u32 = 16;
 
-/// The information that a page gives about the range of rows (window) that was queried.
+/// The facts in a page response that show how much of the queried range has been read.
 #[derive(Clone, Debug)]
 pub(super) struct Evidence {
     pub(super) limit: usize,
     pub(super) rows: usize,
-    /// Number of rows in the window before the limit and access rules, if a count was requested.
+    /// Number of rows in the range before the limit and access rules apply, if a count was
+    /// requested.
     pub(super) count: Option<usize>,
-    /// The position up to which the page's rows reach.
+    /// The position after the page's last row.
     pub(super) reach: Option<RowBoundary>,
 }
 
 /// The result of evaluating a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PageOutcome {
-    /// Part or all of the window has been read.
+    /// Part or all of the queried range has been read.
     Advanced,
-    /// The page proves nothing without a count.
+    /// The page must be requested again with a row count, to tell hidden rows from the end of the
+    /// range.
     Uncounted,
-    /// The window was split, and its first half is read next.
+    /// The range was split in two, and its first half is read next.
     Halved,
-    /// The window cannot be split, and must be read with this limit.
+    /// The range cannot be split, and must be read again with this page size.
     NeedsLimit(usize),
 }
 
@@ -50,14 +53,16 @@ pub(super) enum PageOutcome {
 pub(super) struct Sweep {
     /// The position before which everything has been read.
     pub(super) from: RowBoundary,
-    /// A stack of the upper bounds of the ranges still to read: the end of the whole pass, then the
-    /// ends of split windows, with the nearest last.
+    /// The upper bounds of the ranges still to read, as a stack. The bottom is the end of the poll,
+    /// and each split adds a nearer bound.
     ends: Vec<RowBoundary>,
-    /// The trusted page size: [`TRUSTED_PAGE`], or the largest page returned if that is larger.
+    /// The page size that the instance is known to honour: [`TRUSTED_PAGE`], or the largest page
+    /// received if that is larger.
     trusted: usize,
-    /// Maximum window width in seconds, set once a query has been cancelled.
+    /// Maximum width of a query range in seconds. It is set once the instance has cancelled a
+    /// query.
     width: Option<i64>,
-    /// Windows read since the width last changed.
+    /// Number of ranges read since the width last changed.
     successes: u32,
 }
 
@@ -82,9 +87,9 @@ impl Sweep {
         Some(Window { from: self.from.clone(), to })
     }
 
-    /// Reduces this window and the following ones to a quarter of its duration. Without a suitable
-    /// index, the instance sorts the whole window regardless of the limit. Returns false if the
-    /// window is already one second wide.
+    /// Reduces the width of this and later query ranges to a quarter. A smaller page would not
+    /// help, because without an index the instance sorts the whole range. Returns false if the
+    /// range is already one second wide.
     pub(super) fn narrow(&mut self) -> bool {
         let width = self.window().map_or(0, |it| it.to.second().0 - it.from.next_second().0 + 1);
         if width > 1 {
@@ -93,8 +98,8 @@ impl Sweep {
         width > 1
     }
 
-    /// Widens a narrowed window after successful reads. Empty ranges widen it quickly. Otherwise it
-    /// grows slowly, because a cancelled query costs the instance a whole transaction quota.
+    /// Widens a reduced query range after successful reads: quickly over empty ranges, and
+    /// otherwise slowly, because each cancelled query uses up a whole transaction quota.
     fn widen(&mut self, is_empty: bool) {
         self.successes = self.successes.saturating_add(1);
         if self.successes >= if is_empty { EMPTY_WINDOWS } else { FILLED_WINDOWS } {

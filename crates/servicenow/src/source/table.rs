@@ -62,8 +62,8 @@ pub(crate) struct Table {
     category: String,
     pub(crate) batch_size: usize,
     pub(crate) interval: Duration,
-    /// Seconds before the last read position that are read again, to catch late rows. `lag`, the
-    /// safety lag, is also in seconds.
+    /// Number of seconds before the last read position that are read again, to catch rows that
+    /// became visible late.
     pub(crate) overlap: i64,
     pub(crate) lag: i64,
     pub(crate) dedup_bound: usize,
@@ -71,9 +71,11 @@ pub(crate) struct Table {
     pub(crate) probes: bool,
     pub(super) mode: Mode,
     pub(crate) has_envelope: bool,
-    /// Whether records have exactly the shapes of OSO's connector, because its class name is used.
+    /// Whether records have exactly the format of OSO's connector. Configuring OSO's class name
+    /// selects this.
     pub(crate) has_oso_shapes: bool,
-    /// The classes whose deletes are emitted; empty if none are.
+    /// The tables, this one and its configured children, whose deletes are emitted. Empty if
+    /// deletes are off.
     pub(super) deleted_classes: Vec<String>,
 }
 
@@ -112,8 +114,8 @@ impl Table {
         Ok(tables)
     }
 
-    /// Parses the settings of the first table in a task's or connector's configuration. A reader's
-    /// configuration has only one table.
+    /// Parses the settings of the first table in a configuration. The worker gives each reader a
+    /// configuration with only one table.
     pub(crate) fn first(config: &Config) -> Result<Self, Problem> {
         let aliases = [config.list(keys::TASK_TABLES), config.list(keys::TABLES)].concat();
         Self::read(config, aliases.first().unwrap_or(&""))
@@ -282,8 +284,9 @@ fn fingerprint(table: &str, query: &str, keeps_domain: bool) -> String {
     format!("sha256:{}", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 
-/// Rejects keys under an unlisted alias, because a mistyped alias would silently have no effect. An
-/// unlisted alias that has a table name counts as disabled, as in OSO's connector.
+/// Rejects per-table keys whose alias is not in `snow.tables`, because a mistyped alias would
+/// silently have no effect. If such an alias has a table name, it counts as disabled instead, as in
+/// OSO's connector.
 fn check_aliases(config: &Config, aliases: &[&str]) -> Result<(), Problem> {
     let is_of = |key: &str, alias: &str| {
         let rest = key.strip_prefix(&format!("{PREFIX}{alias}."));

@@ -32,8 +32,8 @@ use crate::query::is_literal;
 /// Maximum time that a poll waits for a page.
 const POLL: Duration = Duration::from_millis(150);
 
-/// Maximum time that a start waits for the probe, so that obvious errors are reported to whoever
-/// creates the connector.
+/// Maximum time that a start waits for the table's validation, so that obvious errors are reported
+/// when the connector is created.
 const PROBE: Duration = Duration::from_secs(2);
 
 /// Maximum number of records in one poll.
@@ -55,7 +55,7 @@ struct Run {
     /// The task that reads the table's changes, deletes and snapshot. Dropping the set aborts the
     /// task.
     feeds: JoinSet<()>,
-    /// The progress of the table's changes.
+    /// The read status of the table's inserts and updates.
     standing: watch::Receiver<ReadStatus>,
     /// The table settings and read status of each feed: changes, deletes or snapshot.
     readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
@@ -63,8 +63,7 @@ struct Run {
     events: mpsc::Receiver<Result<Event, Error>>,
     feed: Feed,
     page: VecDeque<PositionedRow>,
-    /// The offset after the last emitted record. `stored` is the offset after the last completed
-    /// page.
+    /// The offset after the last emitted record.
     emitted: Offset,
     stored: Offset,
 }
@@ -187,8 +186,8 @@ impl Run {
         Ok(items)
     }
 
-    /// Returns each reader's table with the rows and columns that it could not deliver. The entry
-    /// for changes counts all of the table's hidden rows, including a snapshot's.
+    /// Returns the rows and columns that each reader could not deliver. Hidden rows, including
+    /// those of a snapshot, are all counted under the reader of changes.
     fn omissions(&self) -> impl Iterator<Item = (&Table, Omissions)> {
         self.readers.iter().map(|(feed, table, standing)| {
             let own = standing.borrow().omissions.clone();

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::query::{Term, escaped, is_literal};
 use crate::row::Row;
 
-/// Number of rows sampled to find a known row (the witness) on which the checks run.
+/// Number of rows that are sampled to find one known row for the validation queries.
 const SAMPLE: usize = 20;
 
 /// Timeout for counting hidden rows, so that a large table does not fail the whole health check.
@@ -52,8 +52,8 @@ impl TableValidator<'_> {
         }
     }
 
-    /// Runs [`Self::vet`] on a known row (the witness) from `sample`, or from a much larger sample
-    /// if all those rows are hidden.
+    /// Runs [`Self::vet`] on a row from `sample`, or from a much larger sample if access rules hide
+    /// all of those rows.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
@@ -140,7 +140,8 @@ impl TableValidator<'_> {
         Ok(self.client.rows(&call).await?.0)
     }
 
-    /// Returns how many of the first rows that match the query are hidden; 0 if that is unknown.
+    /// Returns how many of the query's first rows are hidden by access rules, or 0 if that is
+    /// unknown.
     pub(super) async fn hidden_rows(self) -> usize {
         let (table, limit) = (self.table, self.table.batch_size.min(50 * SAMPLE));
         let terms = format!("{}>={}", table.time_column, table.start);
@@ -157,9 +158,9 @@ impl TableValidator<'_> {
         timeout(COUNT_TIMEOUT, check).await.ok().flatten().unwrap_or(0)
     }
 
-    /// Returns the dictionary's columns that no sampled row has, if the table reads all columns.
-    /// Returns none if the dictionary is unreadable, as it is for most users, or for a view, which
-    /// the dictionary does not list.
+    /// Returns the columns that are in the dictionary but in no sampled row, so access rules
+    /// probably hide them. Returns none if only chosen columns are read, the dictionary is
+    /// unreadable, or the table is a view.
     pub(super) async fn hidden_columns(self, sample: &[Row]) -> Vec<String> {
         if sample.is_empty() || !self.table.columns.is_empty() {
             return Vec::new();

@@ -62,7 +62,8 @@ pub(super) fn hidden_columns(what: String, table: &Table) -> Finding {
     )
 }
 
-/// Returns the warnings about a connector's aliases (rule U5). Only its first table reports them.
+/// Returns the warnings about the connector's table aliases (rule U5). Only the first table's task
+/// reports them, so that each appears once.
 pub(super) fn of_aliases(config: &Config, table: &Table) -> Vec<Finding> {
     let tables = Table::all(config).unwrap_or_default();
     if tables.first().is_none_or(|first| first.alias != table.alias) {

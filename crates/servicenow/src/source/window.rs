@@ -10,7 +10,7 @@ use super::table::Table;
 use crate::clock::Second;
 use crate::query::escaped;
 
-/// Number of base-36 digits (0 to z) with which an ID is treated as a number when a range is split.
+/// Number of characters of an ID that are read as a base-36 number when a range of IDs is split.
 const DIGITS: usize = 32;
 const RADIX: u32 = 36;
 
@@ -26,13 +26,13 @@ pub(crate) struct Cursor {
 pub(crate) enum RowBoundary {
     Before(Cursor),
     After(Cursor),
-    /// After all rows of a second.
+    /// The boundary after all rows whose timestamp is this second.
     End(Second),
 }
 
 impl RowBoundary {
-    /// Returns the boundary up to which all rows are read once `row` is read. Unless IDs are
-    /// unique, other rows with the same ID may follow.
+    /// Returns the boundary up to which reading is complete once `row` has been read. If IDs are
+    /// not unique, it lies before `row`, because more rows with the same ID may follow.
     pub(super) fn at(row: &Cursor, table: &Table) -> Self {
         if table.has_unique_ids() { Self::After(row.clone()) } else { Self::Before(row.clone()) }
     }
@@ -44,7 +44,7 @@ impl RowBoundary {
         *second
     }
 
-    /// Returns the first second that can have rows after this boundary.
+    /// Returns the earliest timestamp that a row after this boundary can have.
     pub(super) const fn next_second(&self) -> Second {
         if let Self::End(second) = self { second.plus(1) } else { self.second() }
     }
@@ -75,8 +75,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Returns the query terms for the window. The rest of one second and the following seconds
-    /// form one request and one index range.
+    /// Returns the query terms that select the range: the remaining IDs of its first second, and
+    /// the following seconds. One request reads both from one index range.
     pub(super) fn terms(&self, time: &str, id: &str) -> String {
         let inside = |side: char, test: &str, Cursor { second, id: value }: &Cursor| {
             format!("{time}{side}={second}^{time}{side}{second}^OR{id}{test}{}", escaped(value))
@@ -93,8 +93,8 @@ impl Window {
         }
     }
 
-    /// Returns a boundary inside the window, or `None` if it cannot be split. Splits after the rows
-    /// of the window's first ID if the window begins with them, otherwise by time, otherwise by ID.
+    /// Returns a boundary at which the range can be split, or `None`. It prefers the end of the
+    /// rows that share the first ID, then a middle time, then a middle ID.
     pub(super) fn middle(&self) -> Option<RowBoundary> {
         let (first, last) = (self.from.next_second(), self.to.second());
         match &self.from {
@@ -110,7 +110,7 @@ impl Window {
     }
 }
 
-/// Returns an ID halfway between two IDs that sorts above `low` in any collation.
+/// Returns an ID about halfway between `low` and `high`. It sorts above `low` in any collation.
 fn between(low: &str, high: Option<&str>) -> Option<String> {
     let (low, high) = (digits(low), high.map_or([RADIX - 1; DIGITS], digits));
     let (mut middle, mut carry) = ([0; DIGITS], 0);
@@ -125,8 +125,8 @@ fn between(low: &str, high: Option<&str>) -> Option<String> {
     (middle > low).then(|| middle.iter().filter_map(|it| char::from_digit(*it, RADIX)).collect())
 }
 
-/// Converts an ID into base-36 digits. From the first other character onward, all digits are the
-/// maximum.
+/// Converts an ID into base-36 digits. A character that is not such a digit, and all after it,
+/// become the highest digit.
 fn digits(id: &str) -> [u32; DIGITS] {
     let padded = id.chars().chain(std::iter::repeat('0'));
     let mut known = padded.map_while(|letter| letter.to_digit(RADIX)).fuse();

@@ -27,8 +27,8 @@ struct Schedule {
     delay_ms: u64,
     /// The target row of each record.
     rows: Vec<usize>,
-    /// Each crash: the requests before a commit, the further requests before the crash, and the
-    /// number of tasks after the restart.
+    /// The crashes to simulate. Each gives the number of requests before a commit, of further
+    /// requests before the crash, and of tasks after the restart.
     crashes: Vec<(u8, u8, i32)>,
 }
 

@@ -48,8 +48,8 @@ fn i1_every_visible_row_arrives_in_its_last_state() {
     holds(1, schedules(), async |it| is_complete(&it, World::new(it.seed)).await);
 }
 
-/// Replaces the total count with the number of returned rows, so that the source mistakes a short
-/// page for the end.
+/// Returns a hook that replaces the total count with the number of returned rows, so that the
+/// source mistakes a short page for the end of the table.
 fn naive() -> ResponseHook {
     Box::new(|_, response| {
         let Ok(body) = serde_json::from_slice::<Value>(response.body()) else { return };
@@ -161,8 +161,8 @@ fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> CaseResult {
     Ok(())
 }
 
-/// Applies the filter of a data stream, which remembers identities back to `repeats_from` plus
-/// `forgetfulness`. Each row version must pass exactly once.
+/// Checks that each row version passes a data stream's duplicate filter exactly once. The filter
+/// forgets identities older than `repeats_from` plus `forgetfulness`.
 fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> CaseResult {
     let (mut remembered, mut all, mut passed) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for record in runs.iter().flat_map(|run| &run.records) {
@@ -198,8 +198,7 @@ fn twin_a_filter_that_forgets_the_overlap_passes_repeats() {
     });
 }
 
-/// Negative control: passes the same pages through a set that evicts by count, with the same limit
-/// of two.
+/// Negative control: a duplicate filter that keeps only the last two rows lets duplicates through.
 #[test]
 fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
     breaks("repeated without a restart", schedules(), async |mut schedule| {

@@ -119,8 +119,8 @@ impl Source {
         }
     }
 
-    /// Crashes the readers. Of the records after the stored offset, `kept` reach the log, and the
-    /// offset of the one at index `stored` is stored.
+    /// Simulates a crash. Of the records after the stored offset, the first `kept` reach the log,
+    /// and the offset of the one at index `stored` is saved.
     pub(crate) async fn crash(&mut self, kept: usize, stored: usize) {
         self.readers.shutdown().await;
         for log in self.logs.values() {

@@ -22,8 +22,8 @@ const ALIASES: &str = "snow.tables=t,p,v,l; \
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Writes `rows` rows of each table, starting at `first`. They become visible after the
-    /// fraction `late` of the delay that the settings tolerate.
+    /// Writes `rows` rows to each table, starting at row `first`. `late` delays their visibility by
+    /// that fraction of the delay that the settings tolerate.
     Write {
         first: u8,
         rows: u8,
