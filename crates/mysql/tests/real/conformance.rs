@@ -5,8 +5,7 @@ use highwater_conformance::{
     Change, Database, Options, Outcome, Routing, Row, Source, TableFilter,
 };
 use highwater_mysql::MySqlConnector;
-
-use crate::server::{Server, Session};
+use highwater_testkit::mysql::{Server, Session};
 
 mod full_metadata {
     highwater_conformance::suite!(super::MySql<true>, column_filter);

@@ -1,12 +1,12 @@
 //! Tests that the replayed tables equal the database after any DML, DDL and crashes, including
 //! during snapshots.
 
+use highwater_testkit::mysql::Server;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use crate::pipeline::{Pipeline, numbers};
-use crate::server::Server;
 
 const TABLES: [&str; 2] = ["numbered", "named"];
 

@@ -1,11 +1,11 @@
 //! MySQL's transactions without GTIDs, which a GTID set cannot show to be missing.
 
 use highwater_mysql::code;
+use highwater_testkit::mysql::Server;
 use serde_json::json;
 
 use crate::mysql_only::release;
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY)";
 

@@ -3,9 +3,9 @@
 use highwater_connector::{Retry, Severity};
 use highwater_mysql::code;
 use highwater_testkit::Authority;
+use highwater_testkit::mysql::Server;
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)";
 const USER: [(&str, &str); 2] = [("database.user", "app"), ("database.password", "sé'cret")];

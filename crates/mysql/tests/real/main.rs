@@ -16,7 +16,6 @@ mod pipeline;
 mod positions;
 mod schema_changes;
 mod second_reads;
-mod server;
 mod snapshots;
 mod transactions;
 mod values;

@@ -1,7 +1,8 @@
 //! Features that only MariaDB has.
 
+use highwater_testkit::mysql::Server;
+
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 use crate::transactions::resumes_inside_a_transaction;
 use crate::values::{Case, check};
 

@@ -1,12 +1,12 @@
 //! Features that only MySQL has. `MYSQL_RELEASE` selects the release; the default is 8.4.
 
 use highwater_mysql::code;
+use highwater_testkit::mysql::Server;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 use crate::snapshots::each_row_is_read_or_inserted;
 use crate::transactions::resumes_inside_a_transaction;
 use crate::values::{Case, check, finite, literal, random, text};

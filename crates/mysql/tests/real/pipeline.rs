@@ -13,9 +13,8 @@ use highwater_connector::{
     SourceTask, Start, TaskStore,
 };
 use highwater_mysql::MySqlConnector;
+use highwater_testkit::mysql::{Server, Session};
 use serde_json::Value;
-
-use crate::server::{Server, Session};
 
 /// The timeout that ends a test whose source hangs. No result depends on a shorter wait.
 const TIMEOUT: Duration = Duration::from_secs(180);

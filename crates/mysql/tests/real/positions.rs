@@ -2,10 +2,10 @@
 
 use highwater_connector::{OffsetChange, OffsetDecision, Retry, SourceConnector as _};
 use highwater_mysql::{MySqlConnector, code};
+use highwater_testkit::mysql::Server;
 use serde_json::Value;
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY)";
 

@@ -1,9 +1,9 @@
 //! DDL never stops the stream, and never puts a value under another column's name.
 
 use highwater_mysql::code;
+use highwater_testkit::mysql::Server;
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, z INT, a INT)";
 

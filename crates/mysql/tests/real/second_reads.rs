@@ -1,10 +1,10 @@
 //! Tables that are read again: shared topics, skipped deletes, and online schema changes.
 
 use highwater_mysql::code;
+use highwater_testkit::mysql::Server;
 use serde_json::json;
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 /// SQL that creates the first of two tables whose topics collide: the topics of `a$` and `a+` both
 /// end in `a_`.

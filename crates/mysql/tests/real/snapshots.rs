@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use highwater_testkit::mysql::Server;
 use serde_json::json;
 
 use crate::pipeline::{Pipeline, numbers};
-use crate::server::Server;
 
 const CHUNK: &str = "incremental.snapshot.chunk.size";
 

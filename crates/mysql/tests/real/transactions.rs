@@ -1,9 +1,9 @@
 //! Only committed rows are delivered, once, whatever form the log gives them.
 
 use highwater_mysql::code;
+use highwater_testkit::mysql::Server;
 
 use crate::pipeline::{Pipeline, numbers};
-use crate::server::Server;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, v MEDIUMTEXT)";
 

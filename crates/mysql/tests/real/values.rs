@@ -1,12 +1,12 @@
 //! Random and extreme values of every type are the same in the stream, in a snapshot and in the server.
 
+use highwater_testkit::mysql::Server;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use crate::pipeline::Pipeline;
-use crate::server::Server;
 
 pub(crate) fn random() -> StdRng {
     StdRng::seed_from_u64(highwater_testkit::seed())

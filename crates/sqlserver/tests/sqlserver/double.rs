@@ -1,28 +1,14 @@
 //! Databases of one double, whose capture job scans the log at every commit.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use highwater_testkit::SqlServerDouble;
 use tiberius::{AuthMethod, Client, Config, EncryptionLevel, Row};
 use tokio::net::TcpStream;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
-const PASSWORD: &str = "Double-password-1";
-
-/// The simulated SQL Server's port and process. The process ends when the tests close its standard
-/// input.
-static DOUBLE: LazyLock<(u16, Child)> = LazyLock::new(|| {
-    let mut command = Command::new("python3");
-    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-    command.args(["-B", "-m", "testing.simulators.sqlserver.serve", "--hold"]);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let (mut child, mut port) = (command.spawn().expect("python3 starts"), String::new());
-    BufReader::new(child.stdout.take().unwrap()).read_line(&mut port).unwrap();
-    (port.trim().parse().expect("the double prints its port"), child)
-});
+const PASSWORD: &str = SqlServerDouble::PASSWORD;
 
 /// A database with CDC, and an administrator's connection to it.
 pub(crate) struct TestDatabase {
@@ -33,7 +19,8 @@ pub(crate) struct TestDatabase {
 impl TestDatabase {
     pub(crate) async fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let socket = TcpStream::connect(("127.0.0.1", DOUBLE.0)).await.unwrap();
+        let socket =
+            TcpStream::connect(("127.0.0.1", SqlServerDouble::shared().port)).await.unwrap();
         socket.set_nodelay(true).unwrap();
         let mut config = Config::new();
         config.authentication(AuthMethod::sql_server("sa", PASSWORD));
@@ -64,7 +51,7 @@ impl TestDatabase {
     }
 
     pub(crate) fn properties(&self, more: &[(&str, &str)]) -> BTreeMap<String, String> {
-        let port = DOUBLE.0.to_string();
+        let port = SqlServerDouble::shared().port.to_string();
         let login = [
             ("database.hostname", "127.0.0.1"),
             ("database.port", &port),

@@ -1,5 +1,5 @@
-//! Shared test support: seeds and case counts for randomised tests, process isolation, certificates, and Apache Kafka
-//! and PostgreSQL servers.
+//! Shared test support: it starts Highwater, the databases and Apache Kafka, calls REST and waits for conditions. It
+//! also has seeds and case counts for randomised tests, process isolation and certificates.
 //!
 //! Nearly every crate's tests use this crate, so it depends on none of them. Test support that does is in
 //! `highwater-test-broker` (the embedded broker) and `highwater-conformance` (the source conformance suite).
@@ -9,15 +9,24 @@
 #![allow(clippy::expect_used, reason = "a test that cannot be set up must fail")]
 
 mod certificate;
+mod dialog;
+mod highwater;
+pub mod http;
 mod isolation;
 mod kafka;
+pub mod mysql;
 mod postgres;
 mod random;
 mod skip;
+mod sqlserver;
+mod waiting;
 
 pub use certificate::{Authority, Certificate};
+pub use highwater::{HighwaterServer, free_port};
 pub use isolation::in_own_process;
 pub use kafka::KafkaNode;
 pub use postgres::PostgresServer;
 pub use random::{cases, config, number, rounds, seed};
 pub use skip::skip;
+pub use sqlserver::SqlServerDouble;
+pub use waiting::{Deadline, WAIT_TIMEOUT, until, until_async};

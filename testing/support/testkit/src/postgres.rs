@@ -38,7 +38,8 @@ impl PostgresServer {
 
     /// Starts a server of this major release. If none is installed, reports the test as skipped.
     pub fn of_release(release: u32) -> Option<Self> {
-        let found = script().args(["find", &release.to_string()]).output().expect("server.sh runs");
+        let found =
+            script().args(["find", &release.to_string()]).output().expect("postgres.sh runs");
         let programs = String::from_utf8_lossy(&found.stdout);
         if !found.status.success() {
             skip(&format!("PostgreSQL {release} is not installed; it needs micromamba"));
@@ -69,10 +70,10 @@ impl PostgresServer {
 
     fn hold(script: &mut Command) -> Self {
         script.arg("hold").stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut holder = script.spawn().expect("server.sh runs");
+        let mut holder = script.spawn().expect("postgres.sh runs");
         let mut line = String::new();
         let output = holder.stdout.take().expect("the output is piped");
-        BufReader::new(output).read_line(&mut line).expect("server.sh prints a line");
+        BufReader::new(output).read_line(&mut line).expect("postgres.sh prints a line");
         let mut fields = line.split_whitespace();
         let mut next = || fields.next().expect("PostgreSQL starts").to_owned();
         Self {
@@ -83,7 +84,7 @@ impl PostgresServer {
         }
     }
 
-    /// Runs a command of `server.sh`, such as `pause`, `resume` or `reload`, and waits for it.
+    /// Runs a command of `postgres.sh`, such as `pause`, `resume` or `reload`, and waits for it.
     pub fn command(&self, command: &str) {
         run(&self.programs, [command, &self.dir, &self.port.to_string()]);
     }
@@ -105,17 +106,20 @@ impl PostgresServer {
             .env("PG_BIN", &self.programs)
             .args(["follow", &self.dir, &self.port.to_string()])
             .output();
-        let output = output.expect("server.sh runs").stdout;
+        let output = output.expect("postgres.sh runs").stdout;
         String::from_utf8_lossy(&output).trim().parse().expect("the standby's port")
     }
 
     /// Writes a file in the data directory.
     pub fn put(&self, name: &str, content: &str) {
         let child = script().args(["put", &self.dir, name]).stdin(Stdio::piped()).spawn();
-        let mut child = child.expect("server.sh runs");
+        let mut child = child.expect("postgres.sh runs");
         let input = child.stdin.take();
-        input.expect("the input is piped").write_all(content.as_bytes()).expect("server.sh reads");
-        assert!(child.wait().expect("server.sh ends").success(), "{name} was not written");
+        input
+            .expect("the input is piped")
+            .write_all(content.as_bytes())
+            .expect("postgres.sh reads");
+        assert!(child.wait().expect("postgres.sh ends").success(), "{name} was not written");
     }
 
     /// Connects to a database as the superuser.
@@ -149,6 +153,7 @@ fn script() -> Command {
 }
 
 fn run(programs: &str, arguments: [&str; 3]) {
-    let status = script().env("PG_BIN", programs).args(arguments).status().expect("server.sh runs");
-    assert!(status.success(), "server.sh {arguments:?} failed");
+    let status =
+        script().env("PG_BIN", programs).args(arguments).status().expect("postgres.sh runs");
+    assert!(status.success(), "postgres.sh {arguments:?} failed");
 }
