@@ -11,12 +11,12 @@ use highwater_connector::{
 };
 
 use crate::catalog::Catalog;
-use crate::checks::offset_edit;
 use crate::monitor::doctor;
 use crate::monitor::drop_slot;
-use crate::move_plan;
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
+use crate::preflight::move_plan;
+use crate::preflight::offset_edit;
 use crate::settings::{self, Settings, definition, fingerprint};
 use crate::snapshot::request;
 use crate::startup::{self, Connections, forms_unstated};

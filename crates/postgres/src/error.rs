@@ -5,7 +5,7 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_
 pub(crate) use highwater_database::postgres::connection;
 
 use crate::client::byte_reader::DecodeError;
-use crate::table_name::literal;
+use crate::name::literal;
 
 /// Returns the advice to start over with a new snapshot. The advice names `slot`, if given, as the
 /// slot that is replaced.

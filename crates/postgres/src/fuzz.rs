@@ -10,19 +10,19 @@ use highwater_cdc::schema::{ColumnSchema, Key, LogicalType, TableSchema};
 use highwater_cdc::{Cell, Op};
 use highwater_connector::{OwnRecord, SourceOffset};
 
-use crate::checks::timeline;
+use crate::changes::wal_receiver::{Wal, copy_data, cut};
 use crate::client::auth::Authentication;
 use crate::client::frame::{Frame, FrameBuffer};
 use crate::client::replication_connection::{server_error, text_row};
-use crate::filter::Filter;
+use crate::name::TableName;
 use crate::offset::StoredOffset;
+use crate::offset::xid::Visibility;
 use crate::pgoutput::{Decoder, cut_row};
-use crate::replication::wal_receiver::{Wal, copy_data, cut};
+use crate::settings::filter::Filter;
 use crate::settings::{Settings, definition};
 use crate::snapshot::copy_text;
-use crate::table_name::TableName;
+use crate::startup::timeline;
 use crate::tracking::{StoredRecords, Tracker};
-use crate::xid::Visibility;
 
 /// A fuzz target's name and function.
 pub type FuzzEntry = (&'static str, fn(&[u8]));
@@ -149,7 +149,7 @@ fn name(input: &[u8]) {
 }
 
 fn condition(input: &[u8]) {
-    let _ = crate::condition::check_quoting(&String::from_utf8_lossy(input));
+    let _ = crate::snapshot::condition::check_quoting(&String::from_utf8_lossy(input));
 }
 
 /// Loads table state. The first input line is an offset, and each further line a value of the state

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::client::byte_reader::{Cursor, DecodeError};
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// One message of pgoutput.
 #[derive(Clone, PartialEq, Eq, Debug)]

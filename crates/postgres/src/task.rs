@@ -9,13 +9,13 @@ use highwater_connector::{
 };
 use tokio::time::Instant;
 
+use crate::changes::stream::Stream;
 use crate::monitor::Watch;
+use crate::name::quoted;
 use crate::offset::{State, StoredOffset};
 use crate::output::delivery::Delivery;
-use crate::replication::stream::Stream;
 use crate::settings::Settings;
 use crate::startup::{self, Opened};
-use crate::table_name::quoted;
 
 /// The limit on one poll; the contract is 200 ms.
 const POLL: Duration = Duration::from_millis(150);

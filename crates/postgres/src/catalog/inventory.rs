@@ -10,9 +10,9 @@ use super::{Catalog, HIDES_ROWS, IS_ORIGINAL, KEYS};
 use crate::inventory::{
     Attribute, Creation, Inventory, Member, Publication, Storage, Table, TypeParts,
 };
+use crate::name::TableName;
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Autocreate, Settings, SnapshotMode};
-use crate::table_name::TableName;
 
 /// Maximum number of a table's rows that are examined to find out whether any row predates a
 /// rewrite.

@@ -1,4 +1,4 @@
-//! Queries over an ordinary connection. Uses `client`, and fills the types of `inventory` and `checks`.
+//! Queries over an ordinary connection. Uses `client`, and fills the types of `inventory` and `preflight`.
 
 pub(crate) mod inventory;
 pub(crate) mod relation;

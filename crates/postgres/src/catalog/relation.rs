@@ -5,12 +5,12 @@ use highwater_connector::ConnectorError;
 use tokio_postgres::Row;
 
 use super::{Catalog, IS_ORIGINAL, KEYS};
-use crate::lineage::Lineage;
+use crate::name::TableName;
 use crate::pgoutput::Relation;
 use crate::schema::column_type::{ColumnFacts, type_id};
+use crate::schema::lineage::Lineage;
 use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::TableFacts;
-use crate::table_name::TableName;
 
 impl Catalog {
     /// Returns the catalog facts needed to build a table's records. The columns and the `key` are

@@ -11,14 +11,14 @@ use tokio_postgres::{CopyOutStream, Row};
 
 use super::server::QueryPoint;
 use super::{Catalog, HIDES_ROWS, KEYS};
-use crate::checks::preflight::row_security;
 use crate::client::replication_connection::silent;
-use crate::condition::mentions;
 use crate::error::{code, from_query};
+use crate::name::{TableName, literal, quoted};
+use crate::preflight::row_security;
 use crate::schema::column_type::{json_type, type_id};
 use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
 use crate::schema::table_schema::TableFacts;
-use crate::table_name::{TableName, literal, quoted};
+use crate::snapshot::condition::mentions;
 
 /// A table to read.
 #[derive(Clone, PartialEq, Eq, Debug)]

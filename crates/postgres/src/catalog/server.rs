@@ -6,13 +6,13 @@ use highwater_connector::ConnectorError;
 use tokio::time::Instant;
 
 use super::Catalog;
-use crate::checks::preflight::role::Role;
-use crate::checks::preflight::{Capacity, WalSenders};
-use crate::checks::retained_wal::WalRetention;
-use crate::checks::start_decision::Slot;
 use crate::error::unreadable;
-use crate::lsn::Lsn;
-use crate::xid::Visibility;
+use crate::monitor::retained_wal::WalRetention;
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::Visibility;
+use crate::preflight::role::Role;
+use crate::preflight::{Capacity, WalSenders};
+use crate::startup::start_decision::Slot;
 
 /// The pause between two checks of the flushed WAL position.
 const FLUSH_PAUSE: Duration = Duration::from_millis(20);

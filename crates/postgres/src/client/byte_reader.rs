@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// An error in decoding a message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use sha2::{Digest as _, Sha256};
 
-use crate::filter::{Filter, LeftOut};
-use crate::lineage::Families;
+use crate::name::TableName;
+use crate::offset::xid::Visibility;
 use crate::pgoutput::ReplicaIdentity;
-use crate::table_name::TableName;
-use crate::xid::Visibility;
+use crate::schema::lineage::Families;
+use crate::settings::filter::{Filter, LeftOut};
 pub(crate) use publication::{Member, Publication, Published};
 
 /// One column of a table.

@@ -3,12 +3,12 @@
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severity, SourceOffset};
 
 use crate::catalog::Catalog;
-use crate::checks::preflight::plan::Plan;
-use crate::checks::preflight::{self, WalSenders, role};
-use crate::checks::retained_wal::WalRetention;
-use crate::checks::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::error::code;
+use crate::monitor::retained_wal::WalRetention;
+use crate::preflight::plan::Plan;
+use crate::preflight::{self, WalSenders, role};
 use crate::settings::{Adopt, Settings, SnapshotMode};
+use crate::startup::start_decision::{Slot, invalidation, slot_without_offset};
 
 /// Checks a connector's database and returns the findings.
 ///

@@ -2,9 +2,9 @@
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
-use crate::checks::start_decision::{Server, Slot};
 use crate::error::{code, drop_statement};
 use crate::offset::StoredOffset;
+use crate::startup::start_decision::{Server, Slot};
 
 /// Checks that `slot` is the slot of the `stored` offset and is not in use.
 ///
@@ -62,8 +62,8 @@ fn other_slot(name: &str, stored: &StoredOffset, server: &Server) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lsn::Lsn;
     use crate::offset::State;
+    use crate::offset::lsn::Lsn;
 
     fn server() -> Server {
         Server {

@@ -3,6 +3,7 @@
 
 pub(crate) mod doctor;
 pub(crate) mod drop_slot;
+pub(crate) mod retained_wal;
 pub(crate) mod survey;
 
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
-use crate::checks::preflight;
-use crate::checks::retained_wal::{SlotLocation, WalRetention};
+use crate::preflight;
 use crate::settings::Settings;
 use crate::snapshot::Background;
 use crate::tracking::compare::{Files, Survey};
+use retained_wal::{SlotLocation, WalRetention};
 
 /// The limit on one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);

@@ -6,9 +6,9 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError};
 
 use crate::catalog::Catalog;
 use crate::catalog::server::QueryPoint;
-use crate::checks::preflight::plan::{self, Plan};
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
+use crate::preflight::plan::{self, Plan};
 use crate::settings::Settings;
 use crate::tracking::compare::{Files, Survey};
 

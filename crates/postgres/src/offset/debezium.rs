@@ -7,7 +7,7 @@
 
 use highwater_connector::SourceOffset;
 
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// Fields of Debezium's offsets (`PostgresOffsetContext`, `SourceInfo`, `TransactionContext` and the contexts of
 /// incremental snapshots).

@@ -19,6 +19,8 @@
 
 pub(crate) mod debezium;
 mod explain;
+pub(crate) mod lsn;
+pub(crate) mod xid;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,9 +28,9 @@ use std::sync::Arc;
 use highwater_connector::{Position, SourceOffset};
 use serde_json::{Map, Value};
 
-use crate::lsn::Lsn;
-use crate::table_name::TableName;
-use crate::xid::Horizon;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::Horizon;
 
 /// The phase that the connector has reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

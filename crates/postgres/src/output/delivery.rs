@@ -12,12 +12,12 @@ use highwater_connector::{Column, ConnectorError, SourceItem, SourceRecord};
 
 use super::row::{Image, RowError};
 use super::{Event, Output};
-use crate::lsn::Lsn;
+use crate::name::TableName;
 use crate::offset::Reached;
+use crate::offset::lsn::Lsn;
 use crate::pgoutput::Tuple;
 use crate::schema::ddl;
 use crate::schema::table_schema::{Table, TableFacts};
-use crate::table_name::TableName;
 use crate::tracking::Tracker;
 
 /// The position and time that the records of a snapshot carry.

@@ -21,11 +21,11 @@ use highwater_connector::{
 };
 
 use crate::error::code;
-use crate::lsn::Lsn;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
 use crate::pgoutput::Relation;
 use crate::schema::table_schema::{Table, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
-use crate::table_name::TableName;
 use row::{Image, RowError};
 
 const SOURCE_FIELDS: &[(&str, Type)] = &[

@@ -12,8 +12,8 @@ use super::delivery::Delivery;
 use super::row::Image;
 use super::{Output, Source, now_us};
 use crate::error::unreadable;
-use crate::lsn::Lsn;
-use crate::table_name::TableName;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
 use crate::tracking::state::{Ending, Snapshots};
 
 impl Output {

@@ -5,7 +5,7 @@
 
 use highwater_connector::{Column, TableDescription};
 
-use crate::table_name::{TableName, quoted};
+use crate::name::{TableName, quoted};
 
 /// Returns the statement that turns `before` into `after`. `is_renamed` says whether an old name and
 /// a new name are those of one column, which the descriptions alone cannot show.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::table_name::{literal, quoted};
+use crate::name::{literal, quoted};
 
 /// The text of each key column of a row, by column name.
 pub(crate) type Key = BTreeMap<String, String>;

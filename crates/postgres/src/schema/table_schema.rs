@@ -10,10 +10,10 @@ use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 use super::column_default::default_text;
 use super::column_type::{ColumnFacts, MONEY, source_text_type};
 use crate::error::code;
-use crate::lineage::{Lineage, rule_names};
+use crate::name::TableName;
 use crate::pgoutput::{Relation, ReplicaIdentity};
+use crate::schema::lineage::{Lineage, rule_names};
 use crate::settings::{Settings, TypeModes};
-use crate::table_name::TableName;
 
 /// The catalog facts needed to build a table's records. `columns` and `key` are needed only for
 /// Debezium's value formats.

@@ -8,7 +8,7 @@ use highwater_connector::{
 };
 
 use super::is_per_table;
-use crate::condition::check_quoting;
+use crate::snapshot::condition::check_quoting;
 
 /// PostgreSQL's further defaults under `debezium.defaults=true`.
 pub(crate) const DEFAULTS: &[(&str, &str)] =

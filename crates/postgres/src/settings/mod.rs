@@ -1,6 +1,7 @@
 //! Parses and validates the configuration, which uses Debezium's key names.
 
 mod debezium;
+pub(crate) mod filter;
 mod keys;
 
 use std::path::PathBuf;
@@ -18,9 +19,9 @@ use highwater_database::postgres::{SslMode, Tls};
 use sha2::{Digest as _, Sha256};
 
 use crate::error::code;
-use crate::filter::Filter;
-use crate::lineage::rule_names;
-use crate::table_name::TableName;
+use crate::name::TableName;
+use crate::schema::lineage::rule_names;
+use crate::settings::filter::Filter;
 pub use debezium::UNIMPLEMENTED_KEYS;
 pub(crate) use debezium::{DEFAULTS, TypeModes, options, problems};
 pub(crate) use keys::definition;

@@ -7,12 +7,12 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use crate::name::TableName;
+use crate::offset::xid::{Commit, Visibility, precedes};
 use crate::output::row::Image;
 use crate::pgoutput::{Cell, Message, OldTuple, Tuple};
 use crate::schema::key_order::Key;
 use crate::schema::table_schema::Table;
-use crate::table_name::TableName;
-use crate::xid::{Commit, Visibility, precedes};
 
 /// The number of recently streamed transactions that are remembered.
 const RECENT_COMMITS: usize = 65_536;

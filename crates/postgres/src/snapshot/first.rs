@@ -20,13 +20,13 @@ use crate::catalog::Catalog;
 use crate::catalog::rows::{Layout, Target};
 use crate::error::connection;
 use crate::inventory::Inventory;
-use crate::lsn::Lsn;
+use crate::name::TableName;
 use crate::offset::State;
+use crate::offset::lsn::Lsn;
 use crate::output::delivery::{Delivery, Stamp};
 use crate::schema::key_order::Key;
 use crate::schema::table_schema::Table;
 use crate::settings::Settings;
-use crate::table_name::TableName;
 use crate::tracking::Tracker;
 use crate::tracking::state::{Job, Snapshots, TableState};
 

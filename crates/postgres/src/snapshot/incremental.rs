@@ -22,15 +22,15 @@ use super::readers::{self, Batch};
 use super::{Background, copy_text, recovery};
 use crate::catalog::Catalog;
 use crate::catalog::server::QueryPoint;
-use crate::checks::retained_wal::grouped;
 use crate::error::{code, connection};
-use crate::lsn::Lsn;
+use crate::monitor::retained_wal::grouped;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
 use crate::output::delivery::{Delivery, Stamp};
 use crate::output::now_us;
 use crate::output::row::Image;
 use crate::schema::table_schema::{Table, TableFacts};
 use crate::settings::Settings;
-use crate::table_name::TableName;
 use crate::tracking::Tracker;
 use crate::tracking::state::{Ending, Job, Scope};
 

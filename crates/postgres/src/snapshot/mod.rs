@@ -9,6 +9,7 @@
 
 pub(crate) mod changes;
 mod chunk;
+pub(crate) mod condition;
 pub(crate) mod copy_text;
 pub(crate) mod first;
 pub(crate) mod incremental;

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::first::pending;
-use crate::lsn::Lsn;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
 use crate::output::delivery::Delivery;
 use crate::schema::key_order::Key;
-use crate::table_name::TableName;
 use crate::tracking::state::Ending;
 
 /// The most keys that are collected. Rows beyond them are delivered again.

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 
 use crate::catalog::Catalog;
 use crate::catalog::rows::Target;
-use crate::condition::check_quoting;
 use crate::inventory::{Inventory, Table};
+use crate::name::TableName;
 use crate::offset::StoredOffset;
 use crate::settings::{Settings, SnapshotMode, signals_topic, state_topic};
-use crate::table_name::TableName;
+use crate::snapshot::condition::check_quoting;
 use crate::tracking::state::{Ending, Job, Scope, Snapshots};
 use crate::tracking::{StoredRecords, Tracker};
 
@@ -81,7 +81,7 @@ async fn resolve(
     tables.dedup_by_key(|table| table.oid);
     for table in &tables {
         if !table.readable || table.hides_rows {
-            let (name, user) = (table.name.sql(), crate::table_name::quoted(&settings.login.user));
+            let (name, user) = (table.name.sql(), crate::name::quoted(&settings.login.user));
             let remedy = format!(
                 "GRANT SELECT ON {name} TO {user}; with row-level security also ALTER ROLE {user} BYPASSRLS"
             );

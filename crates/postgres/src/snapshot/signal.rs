@@ -4,11 +4,11 @@ use highwater_cdc::debezium::{Action, Signal};
 use highwater_cdc::filter::Patterns;
 use highwater_connector::OwnRecord;
 
-use crate::condition::check_quoting;
-use crate::lineage::rule_names;
+use crate::name::TableName;
 use crate::output::delivery::Delivery;
 use crate::pgoutput::{Cell, Tuple};
-use crate::table_name::TableName;
+use crate::schema::lineage::rule_names;
+use crate::snapshot::condition::check_quoting;
 use crate::tracking::state::{Ending, Job, Scope};
 
 /// Handles a record of the signal topic. Connectors may share the topic, so the key names the

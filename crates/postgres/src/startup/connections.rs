@@ -3,10 +3,10 @@
 use highwater_connector::ConnectorError;
 
 use crate::catalog::Catalog;
-use crate::checks::start_decision::Server;
 use crate::client::replication_connection::{QueryError, Session};
 use crate::error::{sqlstate, unreadable};
 use crate::settings::Settings;
+use crate::startup::start_decision::Server;
 
 /// The replication and catalog connections, and the server's identity.
 pub(crate) struct Connections {
@@ -41,8 +41,9 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
          number",
         )
     })?;
-    let wal_end =
-        wal_end.parse().map_err(|error: crate::lsn::LsnError| unreadable(error.to_string()))?;
+    let wal_end = wal_end
+        .parse()
+        .map_err(|error: crate::offset::lsn::LsnError| unreadable(error.to_string()))?;
     let history = if timeline > 1 { history(session, timeline).await? } else { Vec::new() };
     Ok(Server { system_id, timeline, wal_end, database, history })
 }
@@ -50,11 +51,11 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
 async fn history(
     session: &mut Session,
     timeline: u32,
-) -> Result<Vec<crate::checks::timeline::TimelineSwitch>, ConnectorError> {
+) -> Result<Vec<crate::startup::timeline::TimelineSwitch>, ConnectorError> {
     match session.query(&format!("TIMELINE_HISTORY {timeline}")).await {
         Ok(rows) => {
             let file = rows.into_iter().next().and_then(|row| row.into_iter().nth(1)).flatten();
-            Ok(crate::checks::timeline::parse(&file.unwrap_or_default()))
+            Ok(crate::startup::timeline::parse(&file.unwrap_or_default()))
         }
         // Without the history file, a position on another timeline is rejected.
         Err(QueryError::Refused(error)) if error.sqlstate == sqlstate::UNDEFINED_FILE => {

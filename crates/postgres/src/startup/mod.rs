@@ -6,7 +6,9 @@
 
 mod connections;
 mod slot;
+pub(crate) mod start_decision;
 mod stored;
+pub(crate) mod timeline;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,25 +16,25 @@ use std::sync::Arc;
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Generation, Start, TaskStore};
 
-use crate::checks::preflight::{self, Capacity, plan::Plan};
-use crate::checks::start_decision::{Action, Slot, StartInputs, decide, decide_or_replace};
+use crate::changes::stream::{Opening, Protocol};
 use crate::error::{begin_again, code};
 use crate::inventory::Inventory;
-use crate::lsn::Lsn;
 use crate::monitor::survey;
+use crate::name::{TableName, quoted};
+use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
 use crate::output::Output;
 use crate::output::delivery::Delivery;
-use crate::replication::stream::{Opening, Protocol};
+use crate::preflight::{self, Capacity, plan::Plan};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
 use crate::snapshot::recovery;
-use crate::table_name::{TableName, quoted};
 use crate::tracking::Tracker;
 use crate::tracking::state::Job;
 pub(crate) use connections::Connections;
 use slot::{Export, Purpose};
 pub(crate) use slot::{drop_slot, released};
+use start_decision::{Action, Slot, StartInputs, decide, decide_or_replace};
 pub(crate) use stored::{forms_unstated, read};
 
 /// A started source.

@@ -7,12 +7,12 @@ use tokio::time::timeout;
 
 use super::connections::Connections;
 use crate::catalog::Catalog;
-use crate::checks::start_decision::Slot;
 use crate::client::replication_connection::{QueryError, TextRow};
 use crate::error::{code, drop_statement, sqlstate, unreadable};
-use crate::lsn::Lsn;
+use crate::name::quoted;
+use crate::offset::lsn::Lsn;
 use crate::settings::Settings;
-use crate::table_name::quoted;
+use crate::startup::start_decision::Slot;
 
 /// Maximum number of checks while waiting for a slot that is in use, usually by this connector's
 /// previous WAL sender.

@@ -8,11 +8,11 @@ use std::collections::{BTreeSet, HashSet};
 use super::Tracker;
 use super::state::TableState;
 use crate::error::code;
-use crate::lineage::{Family, Lineage};
+use crate::name::TableName;
+use crate::offset::xid::{Commit, precedes};
 use crate::pgoutput::Relation;
+use crate::schema::lineage::{Family, Lineage};
 use crate::schema::relation::RelationFacts;
-use crate::table_name::TableName;
-use crate::xid::{Commit, precedes};
 
 /// The number of `TRUNCATE` commits remembered for a table. Forgetting an older one only causes an
 /// extra snapshot.

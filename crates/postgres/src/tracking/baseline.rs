@@ -6,10 +6,10 @@ use highwater_connector::ConnectorError;
 
 use super::Tracker;
 use super::state::{FirstSnapshot, PublicationState, TableState};
-use crate::checks::preflight::publication_gone;
 use crate::inventory::{Inventory, Table};
+use crate::name::TableName;
 use crate::offset::State;
-use crate::table_name::TableName;
+use crate::preflight::publication_gone;
 
 /// The placeholder in a table's `paths` when the publication is known to have stopped covering the
 /// table for a time.

@@ -10,14 +10,14 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 use super::Tracker;
 use super::state::{PublicationState, Scope, TableState};
-use crate::checks::preflight::unpublished;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
-use crate::lineage::Families;
-use crate::lsn::Lsn;
+use crate::name::{TableName, quoted};
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::{Horizon, precedes};
+use crate::preflight::unpublished;
+use crate::schema::lineage::Families;
 use crate::settings::ChangeHandling;
-use crate::table_name::{TableName, quoted};
-use crate::xid::{Horizon, precedes};
 
 /// `text` and `varchar`, whose values have the same text.
 const STRING_TYPES: [u32; 2] = [25, 1043];

@@ -4,7 +4,7 @@ use highwater_cdc::task::journal;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Header, Snapshots, TableState};
-use crate::table_name::TableName;
+use crate::name::TableName;
 
 /// The identity of an entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

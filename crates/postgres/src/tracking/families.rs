@@ -6,10 +6,10 @@ use super::Tracker;
 use super::compare::Files;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
-use crate::lineage::{Families, Family, Lineage};
+use crate::name::TableName;
+use crate::offset::xid::precedes;
+use crate::schema::lineage::{Families, Family, Lineage};
 use crate::settings::Settings;
-use crate::table_name::TableName;
-use crate::xid::precedes;
 
 fn is_restricted(settings: &Settings, name: &TableName, columns: &[String]) -> bool {
     settings.filter.excludes(name)

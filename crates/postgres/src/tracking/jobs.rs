@@ -8,9 +8,9 @@ use super::Tracker;
 use super::compare::{Comparison, Drift, DriftKind, Survey};
 use super::state::{Ending, Job, Outcome, PublicationState, Scope, Snapshots};
 use crate::error::code;
+use crate::name::TableName;
 use crate::schema::key_order::Key;
 use crate::settings::ChangeHandling;
-use crate::table_name::TableName;
 
 /// Maximum number of partial snapshots that may wait for one table. Beyond it, they are replaced by
 /// one snapshot of the whole table.

@@ -22,11 +22,11 @@ use highwater_connector::{
 };
 
 use crate::error::code;
-use crate::lineage::Families;
+use crate::name::TableName;
+use crate::offset::xid::{Commit, Horizon};
 use crate::offset::{Positions, Reached, StateMark, StoredOffset};
+use crate::schema::lineage::Families;
 use crate::settings::{Settings, state_topic};
-use crate::table_name::TableName;
-use crate::xid::{Commit, Horizon};
 use entry::{Entry, EntryId};
 use state::{Header, Snapshots, TableState};
 

@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
-use crate::filter::Filter;
 use crate::inventory::{Attribute, Inventory, Table};
-use crate::lineage::Family;
-use crate::lsn::Lsn;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::Commit;
 use crate::schema::key_order::{Key, KeyOrder};
-use crate::table_name::TableName;
-use crate::xid::Commit;
+use crate::schema::lineage::Family;
+use crate::settings::filter::Filter;
 
 /// The state that belongs to no single table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

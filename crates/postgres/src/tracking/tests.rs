@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::inventory::{Inventory, Publication, Table};
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 use state::{Job, Scope};
 
 type Entries = (BTreeMap<u32, TableState>, BTreeMap<TableName, Snapshots>);
@@ -135,7 +135,7 @@ fn table_with_a_row_streamed_after_the_probe_is_not_empty() {
     let (table, name) = (Table::sample(0, "t0"), TableName::new("public", "t0"));
     let mut inventory =
         Inventory::new(vec![table], Some(Publication::sample(&[0])), &tracker.settings.filter);
-    inventory.visibility = crate::xid::Visibility::parse("10:10:").unwrap();
+    inventory.visibility = crate::offset::xid::Visibility::parse("10:10:").unwrap();
     let survey = compare::Survey { inventory, empty: HashSet::from([0]), ..Default::default() };
     for (xid, is_empty) in [(9, true), (10, false)] {
         tracker.note_rows((0, &name), &name, true, Commit { xid, lsn: Lsn(5) });

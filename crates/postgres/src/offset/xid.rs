@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// Returns true if `first` was assigned before `second`. Transaction ids wrap around.
 pub(crate) const fn precedes(first: u32, second: u32) -> bool {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::lineage::Lineage;
-use crate::lsn::Lsn;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
 use crate::pgoutput::Relation;
 use crate::schema::key_order::{Key, KeyOrder};
+use crate::schema::lineage::Lineage;
 use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::Table;
-use crate::table_name::TableName;
 use crate::tracking::state::FirstSnapshot;
 
 /// One relation of the stream.

@@ -20,7 +20,7 @@ use crate::client::replication_connection::{
     SHUTDOWN_CHECK, Session, is_shutting_down, server_error,
 };
 use crate::error::{ServerError, begin_again, code, connection, sqlstate, unreadable};
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 use crate::output::now_us;
 use crate::pgoutput::PgTime;
 use crate::settings::Settings;

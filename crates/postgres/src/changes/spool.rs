@@ -12,7 +12,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _};
 
 use super::wal_receiver::Wal;
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// The size of one write or read.
 const BUFFER_BYTES: usize = 256 * 1024;

@@ -12,10 +12,10 @@ use super::spool::{Replay, Spool};
 use super::wal_receiver::{Reader, Wal};
 use crate::client::replication_connection::Session;
 use crate::error::code;
-use crate::lsn::Lsn;
+use crate::name::{literal, quoted};
+use crate::offset::lsn::Lsn;
 use crate::pgoutput::{Decoder, Message};
 use crate::settings::Settings;
-use crate::table_name::{literal, quoted};
 
 /// The allowance, in bytes, for message overhead beyond the record limit: headers, and the nulls of
 /// key tuples.

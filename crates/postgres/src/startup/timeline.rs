@@ -1,6 +1,6 @@
 //! Parses timeline histories, and checks whether a position belongs to one.
 
-use crate::lsn::Lsn;
+use crate::offset::lsn::Lsn;
 
 /// A timeline switch: one line of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

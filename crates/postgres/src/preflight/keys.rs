@@ -7,10 +7,10 @@ use highwater_connector::{Finding, Severity};
 use super::identity::PUBLISH_GENERATED;
 use crate::error::code;
 use crate::inventory::{Attribute, Inventory, Table};
-use crate::lineage::rule_names;
+use crate::name::{list, quoted};
 use crate::pgoutput::ReplicaIdentity;
+use crate::schema::lineage::rule_names;
 use crate::settings::Settings;
-use crate::table_name::{list, quoted};
 
 /// Returns a finding for each table whose old rows lack columns that a consumer needs.
 pub(super) fn problems(

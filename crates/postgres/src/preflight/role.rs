@@ -10,8 +10,8 @@ use super::plan::Plan;
 use super::refusal;
 use crate::error::code;
 use crate::inventory::Inventory;
+use crate::name::quoted;
 use crate::settings::Settings;
-use crate::table_name::quoted;
 
 /// The privileges of the connector's user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -7,13 +7,13 @@ use highwater_connector::{
 use proptest::prelude::*;
 
 use super::*;
-use crate::filter::Filter;
 use crate::inventory::{Inventory, Publication};
+use crate::name::TableName;
 use crate::offset::{State, StoredOffset, TableProgress};
 use crate::output::Output;
 use crate::pgoutput::{OldTuple, RelationColumn, Tuple};
 use crate::settings::Settings;
-use crate::table_name::TableName;
+use crate::settings::filter::Filter;
 use crate::tracking::{StoredRecords, Tracker};
 
 fn offset(lsn: u64) -> StoredOffset {

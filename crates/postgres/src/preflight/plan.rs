@@ -8,8 +8,8 @@ use super::identity::{self, PUBLISH_GENERATED};
 use super::{keys, publication_gone, refusal, unpublished};
 use crate::error::code;
 use crate::inventory::{Inventory, Member, Publication, Table};
+use crate::name::quoted;
 use crate::settings::{Autocreate, Settings};
-use crate::table_name::quoted;
 
 /// Maximum number of tables in one publication statement. Each table takes a lock, and the server's
 /// lock table is shared.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::table_name::TableName;
+use crate::name::TableName;
 
 /// The parent and related tables whose exclusions and column rules apply to a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -4,10 +4,10 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 use super::timeline::{TimelineAncestry, TimelineSwitch, descent};
 use crate::error::{begin_again, code};
-use crate::lsn::Lsn;
+use crate::name::literal;
+use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
 use crate::settings::Adopt;
-use crate::table_name::literal;
 
 /// The server's identity and the end of its WAL.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,7 +4,7 @@ use highwater_cdc::debezium::Options;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_connector::patterns;
 
-use crate::table_name::TableName;
+use crate::name::TableName;
 
 /// Schemas that are never captured.
 const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast"];

@@ -16,14 +16,16 @@ use highwater_connector::{
 };
 
 use super::relations::{KnownRelation, Uncovered};
-use crate::checks::preflight::lineage::check_new_partition;
 use crate::error::{code, unreadable};
-use crate::lsn::Lsn;
+use crate::name::list;
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::{Commit, precedes};
 use crate::offset::{Partial, Reached};
 use crate::output::delivery::Delivery;
 use crate::output::row::{self, Image, RowError};
 use crate::output::{Event, now_us};
 use crate::pgoutput::{self, Cell, Message, PgTime, Relation, ReplicaIdentity};
+use crate::preflight::lineage::check_new_partition;
 use crate::schema::column_type::domain_json_type;
 use crate::schema::ddl;
 use crate::schema::key_order::{Key, KeyOrder};
@@ -32,9 +34,7 @@ use crate::schema::table_schema::Table;
 use crate::settings::{RECORD_LIMIT, Skipped};
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::signal;
-use crate::table_name::list;
 use crate::tracking::state::TableState;
-use crate::xid::{Commit, precedes};
 
 /// The name of the ordered sequence (lane) that all changes of a PostgreSQL source belong to (rule
 /// P5).

@@ -6,6 +6,8 @@
 pub(crate) mod identity;
 mod keys;
 pub(crate) mod lineage;
+pub(crate) mod move_plan;
+pub(crate) mod offset_edit;
 pub(crate) mod plan;
 pub(crate) mod role;
 pub(crate) mod row_security;
@@ -15,9 +17,9 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Se
 
 use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};
+use crate::name::{TableName, list, quoted};
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Settings, Skipped, SnapshotMode};
-use crate::table_name::{TableName, list, quoted};
 use plan::Plan;
 
 /// The server's settings and free slots.

@@ -6,10 +6,10 @@ use highwater_cdc::filter::work_table_notice;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 
 use crate::error::code;
-use crate::filter::{Filter, LeftOut};
 use crate::inventory::{Attribute, Inventory, Table};
+use crate::name::{TableName, list};
 use crate::settings::Settings;
-use crate::table_name::{TableName, list};
+use crate::settings::filter::{Filter, LeftOut};
 
 /// The partitions that are published under the name of one partitioned table (their root).
 #[derive(Default)]

@@ -7,14 +7,14 @@ use highwater_connector::{
     RedeliveryCount, RedeliveryFilter, SourceOffset,
 };
 
-use crate::checks::offset_edit;
-use crate::checks::start_decision::{Server, Slot};
 use crate::error::{begin_again, drop_statement};
-use crate::lsn::Lsn;
 use crate::monitor::drop_slot;
 use crate::offset::debezium::is_debeziums;
+use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
+use crate::preflight::offset_edit;
 use crate::settings::{Adopt, Settings, SnapshotMode};
+use crate::startup::start_decision::{Server, Slot};
 use crate::startup::{Connections, forms_unstated};
 
 /// Reads an offset that has a position in the WAL.

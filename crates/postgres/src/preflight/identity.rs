@@ -11,9 +11,9 @@ use super::plan::Plan;
 use super::refusal;
 use crate::error::code;
 use crate::inventory::{Attribute, Inventory, Table};
+use crate::name::{list, quoted};
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::Settings;
-use crate::table_name::{list, quoted};
 
 /// The publication option that covers stored generated columns.
 pub(crate) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";

@@ -8,8 +8,8 @@ use super::identity::{self, Defect};
 use super::sql_list;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
+use crate::name::{TableName, list, quoted};
 use crate::settings::{Autocreate, Settings};
-use crate::table_name::{TableName, list, quoted};
 
 /// The reason that the connector does not publish a table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -5,8 +5,8 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 use crate::error::code;
 use crate::inventory::Inventory;
+use crate::name::{TableName, list, quoted};
 use crate::settings::Settings;
-use crate::table_name::{TableName, list, quoted};
 
 /// Checks the tables of a first snapshot before the publication and the slot are created.
 pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {

@@ -2,7 +2,7 @@
 
 use highwater_cdc::snapshot::check_condition;
 
-use crate::table_name::quoted;
+use crate::name::quoted;
 
 /// Checks that an SQL condition cannot escape its parentheses. Runs the standard checks, and also
 /// rejects PostgreSQL's own quoting (`E'...'` and dollar quotes).

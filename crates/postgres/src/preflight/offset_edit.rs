@@ -2,11 +2,11 @@
 
 use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
-use super::start_decision::{Server, Slot, same_history, usable};
 use crate::error::begin_again;
-use crate::lsn::Lsn;
 use crate::offset::debezium::{self, is_debeziums};
+use crate::offset::lsn::Lsn;
 use crate::offset::{self, State, StoredOffset};
+use crate::startup::start_decision::{Server, Slot, same_history, usable};
 
 /// The cause and the remedy of a rejected edit.
 type EditRejection = (String, String);
