@@ -1,6 +1,6 @@
 //! The change that every database source produces.
 
-use crate::schema::TableSchema;
+use crate::schema::{SchemaChange, TableSchema};
 
 /// One column of a row image. Values borrow from the source's read buffer or from a [`Scratch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +102,8 @@ pub enum Op<'a, R> {
         statement: &'a str,
         /// Whether the source derived the statement by comparing two definitions.
         is_inferred: bool,
+        /// The structured form. `None` if the statement leaves the table's description as it is.
+        change: Option<&'a SchemaChange>,
     },
     /// The table's snapshot at this point begins; consumers empty their copy (rule R2).
     SnapshotBegin(&'a str),

@@ -41,6 +41,7 @@ pub mod fuzz;
 mod generation;
 mod hold;
 mod hw;
+mod identity;
 mod json;
 mod json_scanner;
 mod offset;
@@ -71,6 +72,7 @@ pub use highwater_data::{
 pub use highwater_protocol::TopicPartition;
 pub use hold::{Claim, Fact, Hold};
 pub use hw::{HW_HEADER, Hw, HwError, RecordId};
+pub use identity::{Bounds, HiddenColumn, Limit, Parent, QualifiedColumn, TableIdentity};
 pub use json::Json;
 pub use json_scanner::JsonScanner;
 pub use offset::{Position, SourceOffset, SourcePartition};
@@ -95,7 +97,8 @@ pub use source::{
 pub use stale::StaleTable;
 pub use states::{ColumnStates, STATES_HEADER};
 pub use table::{
-    Column, TableDescription, TableKey, contained_name, name_part, qualified_name, schema_topic,
+    Column, TableDescription, TableKey, contained_name, name_part, name_parts, qualified_name,
+    schema_topic,
 };
 pub use tail::{TAIL_HEADER, Tail, TailEntry};
 pub use translation::{PropertyOutcome, Translated, Translation};

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::TableIdentity;
+
 /// Returns the name of a trail's schema topic.
 pub fn schema_topic(trail: &str) -> String {
     format!("{trail}.schema")
@@ -33,6 +35,22 @@ pub fn name_part(name: &str) -> Cow<'_, str> {
     }
 }
 
+/// Splits a qualified name into its parts, and removes their quotes.
+pub fn name_parts(name: &str) -> Vec<String> {
+    let (mut parts, mut part) = (Vec::new(), String::new());
+    let (mut is_quoted, mut letters) = (false, name.chars().peekable());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => part.push('"'),
+            '"' => is_quoted = !is_quoted,
+            '.' if !is_quoted => parts.push(std::mem::take(&mut part)),
+            _ => part.push(letter),
+        }
+    }
+    parts.push(part);
+    parts
+}
+
 /// The JSON key of a record in the schema topic.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TableKey {
@@ -44,7 +62,7 @@ pub struct TableKey {
 
 /// A table's structure from a given position on. It is the JSON value of a record in the schema
 /// topic.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TableDescription {
     /// The table's qualified name, such as `public.orders`.
     pub table: String,
@@ -57,13 +75,16 @@ pub struct TableDescription {
     pub from_index: u64,
     /// Columns in the source's order.
     pub columns: Vec<Column>,
+    /// The table's id, its parents and its hidden columns.
+    #[serde(default, skip_serializing_if = "TableIdentity::is_empty")]
+    pub identity: TableIdentity,
     /// Source-specific JSON that only the source itself reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notes: Option<serde_json::Value>,
 }
 
 /// A column in a table description.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Column {
     /// Column name, exactly as in the source.
     pub name: String,
@@ -79,6 +100,9 @@ pub struct Column {
     /// equality only.
     #[serde(default)]
     pub type_id: String,
+    /// The column's id within its table. It survives a rename and is never used for another column.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
 }
 
 impl TableDescription {

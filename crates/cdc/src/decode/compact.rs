@@ -21,7 +21,7 @@ pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
         "before" => once(&mut before, nullable(input, raw)?),
         "after" => once(&mut after, nullable(input, raw)?),
         "source" => once(&mut source, read_source(input)?),
-        "ddl" | "ddl_inferred" | "point" | "code" | "what" => None,
+        "ddl" | "ddl_inferred" | "schema_change" | "point" | "code" | "what" => None,
         _ => skip(input),
     })?;
     let envelope = Envelope::of_row(op?, source?, before.flatten(), after.flatten());

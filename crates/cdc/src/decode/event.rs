@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use super::compact;
 use super::image::Name;
+use crate::schema::SchemaChange;
 
 /// The header that names the table of a tombstone which follows no delete. Its value is the
 /// qualified table name.
@@ -82,6 +83,9 @@ pub struct Envelope<'a> {
     /// Whether the source derived the statement by comparing two table versions.
     #[serde(default, deserialize_with = "false_if_null")]
     pub ddl_inferred: bool,
+    /// The structured form of a DDL event. [`ChangeEvent::schema_change`] parses it.
+    #[serde(borrow, default)]
+    pub schema_change: Option<&'a RawValue>,
     /// The source position of a snapshot, on its begin and end marks.
     #[serde(borrow, default)]
     pub point: Option<&'a RawValue>,
@@ -240,6 +244,15 @@ impl<'a> ChangeEvent<'a> {
         Some((self.qualified_table()?, version))
     }
 
+    /// Returns the structured form of a DDL event. Records from release 0.2.0 have none, and neither
+    /// have statements that leave the table's description as it is.
+    ///
+    /// # Errors
+    /// If the member is not a schema change.
+    pub fn schema_change(&self) -> Result<Option<SchemaChange>, serde_json::Error> {
+        self.envelope.schema_change.map(|json| serde_json::from_str(json.get())).transpose()
+    }
+
     /// Returns the commit time in microseconds since the Unix epoch.
     #[inline]
     pub fn commit_time_us(&self) -> Option<i64> {
@@ -294,6 +307,7 @@ impl<'a> Envelope<'a> {
             source,
             ddl: None,
             ddl_inferred: false,
+            schema_change: None,
             point: None,
             code: None,
             what: None,

@@ -208,9 +208,14 @@ impl Encoder for JsonEncoder {
         json.raw(r#","op":"#);
         json.plain_string(&[change.op.code()]);
         match change.op {
-            Op::Ddl { statement, is_inferred } => {
+            Op::Ddl { statement, is_inferred, change } => {
                 json.text("ddl", Some(statement));
                 json.raw(if is_inferred { r#","ddl_inferred":true"# } else { "" });
+                if let Some(change) = change {
+                    json.raw(r#","schema_change":"#);
+                    // Strings and numbers always serialise.
+                    json.raw(&serde_json::to_string(change).unwrap_or_default());
+                }
             }
             Op::SnapshotBegin(point) | Op::SnapshotEnd(point) => json.text("point", Some(point)),
             Op::Gap { code, what } => {

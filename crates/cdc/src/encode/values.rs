@@ -151,7 +151,7 @@ impl Encoder for ValuesEncoder {
         envelope.text("op", Some(change.op.code()));
         envelope.times(change.now_us, self.format.modes.is_some());
         match change.op {
-            Op::Ddl { statement, is_inferred } => {
+            Op::Ddl { statement, is_inferred, .. } => {
                 envelope.text("ddl", Some(statement));
                 let inferred = if is_inferred { Datum::Boolean(true) } else { Datum::Null };
                 envelope.datum("ddl_inferred", inferred);

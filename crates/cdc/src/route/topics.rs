@@ -144,15 +144,7 @@ impl TopicRegistry {
 
 /// Removes the quotes from the parts of a qualified name.
 fn unquoted(name: &str) -> String {
-    let (mut plain, mut is_quoted, mut letters) = (String::new(), false, name.chars().peekable());
-    while let Some(letter) = letters.next() {
-        if letter != '"' || is_quoted && letters.next_if_eq(&'"').is_some() {
-            plain.push(letter);
-        } else {
-            is_quoted = !is_quoted;
-        }
-    }
-    plain
+    highwater_connector::name_parts(name).join(".")
 }
 
 #[cfg(test)]

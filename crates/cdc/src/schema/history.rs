@@ -1,18 +1,32 @@
-//! Assigns versions to table definitions, for sources whose log carries the columns (rule R4).
+//! Assigns versions to table definitions, and follows tables across renames (rules R4 and R9).
 //!
-//! Reading the same history again must yield the same versions. A version that begins inside a
+//! Reading the same history again must yield the same versions and changes. A change inside a
 //! transaction is an event, so it affects the event indexes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_connector::{Column, TableDescription};
+use highwater_connector::{Column, TableDescription, TableIdentity};
+use sha2::{Digest, Sha256};
+
+use super::difference::{SchemaAction, SchemaChange, is_same_column};
 
 /// A point in the source's history: the position text and the event index.
-type At<'a> = (&'a str, u64);
+pub type At<'a> = (&'a str, u64);
+
+/// Returns an id for a table or column that the catalog does not identify. `origin` must be the same
+/// in every replay and differ for every other object, as a position and a name do.
+pub fn new_id(origin: &[&str]) -> String {
+    let mut hash = Sha256::new();
+    for part in origin {
+        hash.update(part.as_bytes());
+        hash.update([0]);
+    }
+    base16ct::lower::encode_string(&hash.finalize()[..8])
+}
 
 /// A table's columns, as the source observed them.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ObservedColumns {
     /// The columns, in the table's order.
     pub columns: Vec<Column>,
@@ -21,6 +35,8 @@ pub struct ObservedColumns {
     pub keys_certain: bool,
     /// Whether the columns' nullability is known. The stream does not report it.
     pub nulls_certain: bool,
+    /// The table's id, parents, proved drops and hidden columns. The history sets the revision.
+    pub identity: TableIdentity,
 }
 
 /// The description that applies at a point.
@@ -30,14 +46,18 @@ pub struct Resolved {
     pub description: Arc<TableDescription>,
     /// Whether the description is new and must be stored.
     pub fresh: bool,
-    /// The previous description, if this one begins here.
+    /// The previous description, if this one begins here. After a rename it has the old name.
     pub before: Option<Arc<TableDescription>>,
+    /// The change that consumers see, if the description begins here. A version that only adds ids
+    /// to a description from release 0.2.0 has none.
+    pub change: Option<SchemaChange>,
 }
 
 /// All versions of a connector's tables.
 #[derive(Clone, Debug, Default)]
 pub struct SchemaHistory {
-    versions: HashMap<String, Vec<Arc<TableDescription>>>,
+    by_name: HashMap<String, Vec<Arc<TableDescription>>>,
+    by_id: HashMap<String, Vec<Arc<TableDescription>>>,
 }
 
 impl SchemaHistory {
@@ -50,161 +70,230 @@ impl SchemaHistory {
         tables
     }
 
-    /// Returns true if any version of this table is stored.
+    /// Returns true if any version is stored under this name.
     pub fn knows(&self, table: &str) -> bool {
-        self.versions.contains_key(table)
+        self.by_name.contains_key(table)
     }
 
-    /// Returns the names of the tables that have a version.
+    /// Returns the names that have a version, including those of renamed and dropped tables.
     pub fn tables(&self) -> impl Iterator<Item = &str> {
-        self.versions.keys().map(String::as_str)
+        self.by_name.keys().map(String::as_str)
     }
 
-    /// Returns the newest version of a table.
+    /// Returns the newest version under a name, even if its table was later renamed or dropped.
     pub fn newest(&self, table: &str) -> Option<Arc<TableDescription>> {
-        self.of(table).iter().max_by_key(|known| known.version).cloned()
+        self.named(table).iter().max_by_key(|known| known.version).cloned()
+    }
+
+    /// Returns the newest version of the table with this id, under any name.
+    pub fn by_id(&self, id: &str) -> Option<Arc<TableDescription>> {
+        self.identified(Some(id)).iter().max_by_key(|known| known.identity.revision).cloned()
+    }
+
+    /// Returns the newest version of each table that is not known to be dropped, ordered by name.
+    /// A replaced table is listed under its last name until it is described as renamed or dropped.
+    pub fn current(&self) -> Vec<Arc<TableDescription>> {
+        let unidentified = self.tables().filter_map(|table| self.newest(table));
+        let unidentified = unidentified.filter(|known| known.identity.id.is_none());
+        let mut current: Vec<_> = self
+            .newest_by_id()
+            .chain(unidentified)
+            .filter(|known| !known.identity.is_dropped)
+            .collect();
+        current.sort_by(|a, b| (&a.table, a.version).cmp(&(&b.table, b.version)));
+        current
     }
 
     /// Returns the description of a table with these columns at this position and event index.
-    pub fn resolve(&mut self, table: &str, seen: ObservedColumns, at: At<'_>) -> Resolved {
-        let before = self.in_force(table, at);
-        if let Some(description) = before.as_ref().filter(|known| fits(known, &seen)) {
+    pub fn resolve(&mut self, table: &str, mut seen: ObservedColumns, at: At<'_>) -> Resolved {
+        conceal_bounds(&mut seen.identity);
+        let own = self.previous(table, seen.identity.id.as_deref(), at);
+        if let Some(description) = own.as_ref().filter(|known| fits(known, table, &seen)) {
             let description = Arc::clone(description);
-            return Resolved { description, fresh: false, before: None };
+            return Resolved { description, fresh: false, before: None, change: None };
         }
-        if let Some(description) = self.beginning(table, at).find(|known| fits(known, &seen)) {
-            let description = Arc::clone(description);
-            return Resolved { description, fresh: false, before };
+        let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
+        let fresh = stored.is_none();
+        let description = stored.unwrap_or_else(|| self.add(table, seen, at, own.as_deref()));
+        let replaced = self.occupant(table, at).filter(|other| match &own {
+            Some(own) => own.table != table && other.identity.id != own.identity.id,
+            None => true,
+        });
+        let before = own.clone().or_else(|| replaced.clone());
+        let mut change = SchemaChange::between(before.as_deref(), &description);
+        if let (Some(change), Some(_), Some(other)) = (&mut change, own, replaced) {
+            // The first action is the rename.
+            change.actions.insert(1, SchemaAction::TableReplaced { id: other.identity.id.clone() });
         }
-        let description = Arc::new(self.minted(table, seen, at, before.as_deref()));
-        self.insert(Arc::clone(&description));
-        Resolved { description, fresh: true, before }
+        Resolved { description, fresh, before, change }
     }
 
-    /// Returns the newest version that begins before `at`.
-    fn in_force(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
-        let below = self.of(table).iter().filter(|known| begins(known) < at);
+    /// Records a proved drop of the table with this id, or without an id of the table with this
+    /// name. Returns `None` if the table has no description or was dropped earlier.
+    pub fn drop_table(&mut self, table: &str, id: Option<&str>, at: At<'_>) -> Option<Resolved> {
+        let before = self.previous(table, id, at).filter(|known| !known.identity.is_dropped)?;
+        let mut identity = TableIdentity { is_dropped: true, ..before.identity.clone() };
+        identity.id = identity.id.or_else(|| id.map(str::to_owned));
+        let is_this_drop = |known: &&Arc<TableDescription>| {
+            known.identity.is_dropped && known.identity.id == identity.id
+        };
+        let stored = self.beginning(&before.table, at).find(is_this_drop).cloned();
+        let fresh = stored.is_none();
+        let columns = before.columns.clone();
+        let seen = ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+        let description =
+            stored.unwrap_or_else(|| self.add(&before.table, seen, at, Some(&before)));
+        let change = SchemaChange::between(Some(&before), &description);
+        Some(Resolved { description, fresh, before: Some(before), change })
+    }
+
+    /// Returns the newest version of each table that has an id, in no particular order.
+    pub(crate) fn newest_by_id(&self) -> impl Iterator<Item = Arc<TableDescription>> {
+        self.by_id.keys().filter_map(|id| self.by_id(id))
+    }
+
+    /// Returns the table's newest version that begins before `at`, under any name. Where an id is
+    /// missing, the name identifies the table.
+    pub(crate) fn previous(
+        &self,
+        table: &str,
+        id: Option<&str>,
+        at: At<'_>,
+    ) -> Option<Arc<TableDescription>> {
+        let named = self.named_before(table, at);
+        let named = named.filter(|known| id.is_none() || known.identity.id.is_none());
+        match (in_force(self.identified(id), at), named) {
+            (Some(own), Some(named)) if begins(&named) > begins(&own) => Some(named),
+            (own, named) => own.or(named),
+        }
+    }
+
+    /// Returns the newest version under a name that begins before `at`.
+    pub(crate) fn named_before(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
+        let below = self.named(table).iter().filter(|known| begins(known) < at);
         below.max_by_key(|known| (begins(known), known.version)).cloned()
     }
 
-    fn beginning<'a>(
+    /// Returns the versions under a name that begin exactly at `at`.
+    pub(crate) fn beginning<'a>(
         &'a self,
         table: &str,
         at: At<'a>,
-    ) -> impl Iterator<Item = &'a Arc<TableDescription>> {
-        self.of(table).iter().filter(move |known| begins(known) == at)
+    ) -> impl DoubleEndedIterator<Item = &'a Arc<TableDescription>> + use<'a> {
+        self.named(table).iter().filter(move |known| begins(known) == at)
     }
 
-    fn of(&self, table: &str) -> &[Arc<TableDescription>] {
-        self.versions.get(table).map_or(&[], Vec::as_slice)
+    /// Returns the table that consumers know under this name just before `at`.
+    fn occupant(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
+        let last = self.named_before(table, at)?;
+        let latest = in_force(self.identified(last.identity.id.as_deref()), at).unwrap_or(last);
+        Some(latest).filter(|known| known.table == table && !known.identity.is_dropped)
+    }
+
+    fn named(&self, table: &str) -> &[Arc<TableDescription>] {
+        self.by_name.get(table).map_or(&[], Vec::as_slice)
+    }
+
+    fn identified(&self, id: Option<&str>) -> &[Arc<TableDescription>] {
+        id.and_then(|id| self.by_id.get(id)).map_or(&[], Vec::as_slice)
     }
 
     fn insert(&mut self, description: Arc<TableDescription>) {
-        self.versions.entry(description.table.clone()).or_default().push(description);
+        if let Some(id) = &description.identity.id {
+            self.by_id.entry(id.clone()).or_default().push(Arc::clone(&description));
+        }
+        self.by_name.entry(description.table.clone()).or_default().push(description);
     }
 
-    fn minted(
-        &self,
+    /// Adds the next version under a name.
+    fn add(
+        &mut self,
         table: &str,
         seen: ObservedColumns,
         (position, index): At<'_>,
         before: Option<&TableDescription>,
-    ) -> TableDescription {
-        let before = before.filter(|_| !seen.nulls_certain);
-        let newest = self.of(table).iter().map(|known| known.version).max().unwrap_or(0);
-        TableDescription {
+    ) -> Arc<TableDescription> {
+        let seen = carried(seen, before);
+        let newest = seen.identity.id.as_ref().map(|id| self.by_id(id));
+        let revision = newest.map_or(0, |newest| {
+            newest.map_or(1, |known| known.identity.revision.saturating_add(1))
+        });
+        let description = Arc::new(TableDescription {
             table: table.to_owned(),
-            version: newest.saturating_add(1),
+            version: self.newest(table).map_or(1, |known| known.version.saturating_add(1)),
             from_position: position.to_owned(),
             from_index: index,
-            columns: carried(seen.columns, before),
+            columns: seen.columns,
+            identity: TableIdentity { revision, ..seen.identity },
             notes: None,
-        }
+        });
+        self.insert(Arc::clone(&description));
+        description
     }
 }
 
+/// Returns the point from which a description applies.
 fn begins(description: &TableDescription) -> At<'_> {
     (&description.from_position, description.from_index)
 }
 
-fn fits(known: &TableDescription, seen: &ObservedColumns) -> bool {
-    let same = |(known, seen_column): (&Column, &Column)| {
-        known.name == seen_column.name
-            && known.type_id == seen_column.type_id
-            && (known.key == seen_column.key || !seen.keys_certain)
-    };
-    known.columns.len() == seen.columns.len() && known.columns.iter().zip(&seen.columns).all(same)
+/// Returns the newest of one table's versions that begins before `at`.
+fn in_force(versions: &[Arc<TableDescription>], at: At<'_>) -> Option<Arc<TableDescription>> {
+    let below = versions.iter().filter(|known| begins(known) < at);
+    below.max_by_key(|known| (begins(known), known.identity.revision)).cloned()
 }
 
-/// Copies the nullability of existing columns from the previous version.
-fn carried(mut columns: Vec<Column>, before: Option<&TableDescription>) -> Vec<Column> {
-    for column in &mut columns {
-        let known = before.and_then(|known| known.columns.iter().find(|k| k.name == column.name));
-        if let Some(known) = known {
+fn fits(known: &TableDescription, table: &str, seen: &ObservedColumns) -> bool {
+    let (stored, observed) = (&known.identity, &seen.identity);
+    let same = |(known, column): (&Column, &Column)| {
+        (column.id.is_none() || known.id == column.id)
+            && (known.key == column.key || !seen.keys_certain)
+    };
+    known.table == table
+        && !stored.is_dropped
+        && (observed.id.is_none() || stored.id == observed.id)
+        && stored.parents == observed.parents
+        && stored.hidden == observed.hidden
+        && has_same_names_and_types(&known.columns, &seen.columns)
+        && known.columns.iter().zip(&seen.columns).all(same)
+}
+
+fn has_same_names_and_types(known: &[Column], seen: &[Column]) -> bool {
+    known.len() == seen.len()
+        && known
+            .iter()
+            .zip(seen)
+            .all(|(old, new)| old.name == new.name && old.type_id == new.type_id)
+}
+
+/// Removes the bounds that would show values of a hidden column (rule R10).
+fn conceal_bounds(identity: &mut TableIdentity) {
+    let TableIdentity { parents, hidden, .. } = identity;
+    let is_hidden = |name: &String| hidden.iter().any(|column| column.name == *name);
+    for parent in parents {
+        parent.bounds.take_if(|bounds| bounds.columns().iter().any(is_hidden));
+    }
+}
+
+/// Completes an observation with what the previous version knows.
+fn carried(mut seen: ObservedColumns, before: Option<&TableDescription>) -> ObservedColumns {
+    let Some(before) = before else { return seen };
+    // A version that only ids cause must not take a key from the current catalog.
+    let keeps_key = !seen.keys_certain && has_same_names_and_types(&before.columns, &seen.columns);
+    for column in &mut seen.columns {
+        let Some(known) = before.columns.iter().find(|known| is_same_column(known, column)) else {
+            continue;
+        };
+        if keeps_key {
+            column.key = known.key;
+        }
+        if !seen.nulls_certain {
             column.nullable = known.nullable && !column.key;
         }
     }
-    columns
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn seen(names: &[&str]) -> ObservedColumns {
-        let column = |name: &&str| Column {
-            name: (*name).to_owned(),
-            source_type: "integer".to_owned(),
-            json_type: "number".to_owned(),
-            nullable: true,
-            key: *name == "id",
-            type_id: "23:-1".to_owned(),
-        };
-        ObservedColumns {
-            columns: names.iter().map(column).collect(),
-            keys_certain: true,
-            nulls_certain: false,
-        }
-    }
-
-    #[test]
-    fn a_replay_finds_the_versions_of_the_first_run() {
-        let mut first = SchemaHistory::default();
-        let one = first.resolve("t", seen(&["id"]), ("0A", 0));
-        assert!(one.fresh && one.before.is_none() && one.description.version == 1);
-        let two = first.resolve("t", seen(&["id", "b"]), ("0A", 1));
-        assert!(two.fresh && two.description.version == 2);
-        assert_eq!(two.before.map(|before| before.version), Some(1));
-
-        let stored = [one.description, two.description].map(|known| (*known).clone());
-        let mut replay = SchemaHistory::new(stored.to_vec());
-        let one = replay.resolve("t", seen(&["id"]), ("0A", 0));
-        assert!(!one.fresh && one.before.is_none() && one.description.version == 1);
-        let two = replay.resolve("t", seen(&["id", "b"]), ("0A", 1));
-        assert!(!two.fresh && two.before.is_some() && two.description.version == 2);
-        let later = replay.resolve("t", seen(&["id", "b"]), ("0B", 0));
-        assert!(!later.fresh && later.before.is_none());
-    }
-
-    #[test]
-    fn key_flags_from_the_catalog_create_no_version() {
-        let mut tables = SchemaHistory::default();
-        tables.resolve("t", seen(&["id", "b"]), ("0A", 0));
-        let mut uncertain = seen(&["id", "b"]);
-        uncertain.keys_certain = false;
-        uncertain.columns[0].key = false;
-        let resolved = tables.resolve("t", uncertain, ("0B", 0));
-        assert!(!resolved.fresh && resolved.description.columns[0].key);
-    }
-
-    #[test]
-    fn nullability_carries_over_to_the_next_version() {
-        let mut tables = SchemaHistory::default();
-        let mut shape = seen(&["id", "b"]);
-        shape.columns[1].nullable = false;
-        tables.resolve("t", shape, ("0A", 0));
-        let next = tables.resolve("t", seen(&["id", "b", "c"]), ("0B", 0)).description;
-        let nullable: Vec<bool> = next.columns.iter().map(|column| column.nullable).collect();
-        assert_eq!(nullable, [false, false, true]);
-    }
+    let dropped = &mut seen.identity.dropped_columns;
+    dropped.extend_from_slice(&before.identity.dropped_columns);
+    dropped.sort();
+    dropped.dedup();
+    seen
 }

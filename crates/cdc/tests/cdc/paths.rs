@@ -198,7 +198,7 @@ proptest! {
             update(Some(old), true),
             Op::Truncate,
             // Only a trail has these, and a trail has no value modes.
-            Op::Ddl { statement: "ALTER", is_inferred: time_us % 2 == 0 },
+            Op::Ddl { statement: "ALTER", is_inferred: time_us % 2 == 0, change: None },
             Op::Gap { code: "CODE", what: "a cause" },
             Op::SnapshotEnd("7"),
         ];

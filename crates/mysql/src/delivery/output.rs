@@ -208,9 +208,14 @@ impl Output {
                 column.sql_type,
                 if column.is_nullable { "" } else { " not null" }
             ),
+            id: None,
         });
-        let observed =
-            ObservedColumns { columns: listed.collect(), keys_certain: true, nulls_certain: true };
+        let observed = ObservedColumns {
+            columns: listed.collect(),
+            keys_certain: true,
+            nulls_certain: true,
+            identity: highwater_connector::TableIdentity::default(),
+        };
         let resolved = self.history.resolve(&name.to_string(), observed, at);
         if resolved.fresh {
             self.records.push(description_record(

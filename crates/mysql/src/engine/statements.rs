@@ -200,9 +200,12 @@ impl Engine {
         }
         match is_truncate {
             true => self.emit(open, &table, Op::Truncate, (event, 0)),
-            false if !self.settings.is_per_table => {
-                self.emit(open, &table, Op::Ddl { statement, is_inferred: false }, (event, 0))
-            }
+            false if !self.settings.is_per_table => self.emit(
+                open,
+                &table,
+                Op::Ddl { statement, is_inferred: false, change: None },
+                (event, 0),
+            ),
             false => Ok(()),
         }
     }

@@ -61,7 +61,7 @@ impl Delivery {
             DdlEffect::Truncated if self.output.debezium.skips_truncate => return Ok(()),
             DdlEffect::Truncated => Op::Truncate,
             DdlEffect::Defined if self.output.topics.are_per_table() => return Ok(()),
-            DdlEffect::Defined => Op::Ddl { statement: ddl.sql, is_inferred: false },
+            DdlEffect::Defined => Op::Ddl { statement: ddl.sql, is_inferred: false, change: None },
         };
         let (lane, place) = position_text::place(&ddl.at, &ddl.transaction);
         let version = (ddl.table, ddl.version);

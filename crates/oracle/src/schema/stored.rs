@@ -84,6 +84,7 @@ impl LayoutVersion {
             columns: captured.map(|column| self.described(column)).collect(),
             // Strings and numbers always serialize.
             notes: serde_json::to_value(self.notes()).ok(),
+            identity: highwater_connector::TableIdentity::default(),
         }
     }
 
@@ -111,6 +112,7 @@ impl LayoutVersion {
             nullable: column.is_nullable,
             key: self.key.columns.contains(&column.name),
             type_id: column.declared_type(),
+            id: None,
         }
     }
 

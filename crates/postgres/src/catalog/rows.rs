@@ -328,6 +328,7 @@ fn column(row: &Row) -> Column {
         nullable: row.get(2),
         key: false,
         type_id: type_id(oid, modifier),
+        id: None,
     }
 }
 

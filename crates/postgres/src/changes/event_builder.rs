@@ -636,7 +636,12 @@ impl EventBuilder {
         let table = Arc::new(table);
         (known.table, known.key_pending) = (Some(Arc::clone(&table)), key_pending);
         if let Some(statement) = &statement {
-            self.emit(&table, Ok(Op::Ddl { statement, is_inferred: true }), lsn, out)?;
+            self.emit(
+                &table,
+                Ok(Op::Ddl { statement, is_inferred: true, change: None }),
+                lsn,
+                out,
+            )?;
         }
         Ok(table)
     }

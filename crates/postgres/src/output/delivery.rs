@@ -106,8 +106,12 @@ impl Delivery {
         renames: Option<&HashMap<String, String>>,
         items: &mut Vec<SourceItem>,
     ) -> Result<Table, ConnectorError> {
-        let observed =
-            ObservedColumns { columns: columns.to_vec(), keys_certain: true, nulls_certain: true };
+        let observed = ObservedColumns {
+            columns: columns.to_vec(),
+            keys_certain: true,
+            nulls_certain: true,
+            identity: highwater_connector::TableIdentity::default(),
+        };
         let before_next = Lsn(stamp.lsn.0.saturating_sub(1)).sortable();
         let at =
             if renames.is_some() { (&*before_next, self.index) } else { (&*stamp.position, 0) };
@@ -124,7 +128,12 @@ impl Delivery {
         if let Some((before, renames)) = resolved.before.zip(renames) {
             let is_renamed = |old: &str, new: &str| renames.get(old).is_some_and(|it| it == new);
             let statement = &ddl::inferred(name, &before, &resolved.description, is_renamed);
-            self.mark(&table, Op::Ddl { statement, is_inferred: true }, stamp, items)?;
+            self.mark(
+                &table,
+                Op::Ddl { statement, is_inferred: true, change: None },
+                stamp,
+                items,
+            )?;
         }
         let position = self.tracker.position(self.at);
         items.push(SourceItem::Record(self.output.description(&resolved.description, position)));

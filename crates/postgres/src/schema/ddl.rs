@@ -81,7 +81,15 @@ mod tests {
             let source_type = parts.next().unwrap().to_owned();
             let type_id = source_type.clone();
             let key = parts.next() == Some("key");
-            Column { name, source_type, json_type: String::new(), nullable: true, key, type_id }
+            Column {
+                name,
+                source_type,
+                json_type: String::new(),
+                nullable: true,
+                key,
+                type_id,
+                id: None,
+            }
         };
         TableDescription {
             table: "public.t".to_owned(),
@@ -90,6 +98,7 @@ mod tests {
             from_index: 0,
             columns: columns.split(',').map(column).collect(),
             notes: None,
+            identity: highwater_connector::TableIdentity::default(),
         }
     }
 

@@ -69,11 +69,13 @@ pub(crate) fn observed(
             nullable: !is_key,
             key: is_key,
             type_id: type_id(type_oid, type_modifier),
+            id: None,
         }
     };
     ObservedColumns {
         columns: relation.columns.iter().map(column).collect(),
         keys_certain: flags_key(relation) || key.is_some(),
         nulls_certain: false,
+        identity: highwater_connector::TableIdentity::default(),
     }
 }

@@ -132,9 +132,14 @@ impl Output {
             key: key.contains(&index),
             type_id: column.sql_type.to_string()
                 + if column.is_nullable { "" } else { " not null" },
+            id: None,
         });
-        let observed =
-            ObservedColumns { columns: listed.collect(), keys_certain: true, nulls_certain: true };
+        let observed = ObservedColumns {
+            columns: listed.collect(),
+            keys_certain: true,
+            nulls_certain: true,
+            identity: highwater_connector::TableIdentity::default(),
+        };
         let resolved = self.history.resolve(&id, observed, (at, 0));
         let version = resolved.description.version + settings.version_base;
         if resolved.fresh {

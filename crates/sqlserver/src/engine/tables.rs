@@ -221,7 +221,7 @@ impl Engine {
             let origin =
                 Origin { lane, position: &at, count: Some(1), time_us, ..Origin::default() };
             let source = SourceBlock { commit: self.offset.lsn, change: None };
-            let op = Op::Ddl { statement: &ddl, is_inferred: true };
+            let op = Op::Ddl { statement: &ddl, is_inferred: true, change: None };
             self.output.change((&table, op), (origin, source), |_| Arc::clone(&position))?;
             self.output.records.last_mut().into_iter().for_each(|it| it.boundary = true);
         }

@@ -72,6 +72,7 @@ pub(crate) fn orders(version: u32) -> TableDescription {
         nullable: !key,
         key,
         type_id: String::new(),
+        id: None,
     };
     let mut columns = vec![
         column("id", "integer", "number", true),
@@ -87,6 +88,7 @@ pub(crate) fn orders(version: u32) -> TableDescription {
         from_index: 0,
         columns,
         notes: None,
+        identity: highwater_connector::TableIdentity::default(),
     }
 }
 

@@ -460,6 +460,7 @@ impl FakeTask {
             nullable: false,
             key: true,
             type_id: String::new(),
+            id: None,
         };
         let table = TableDescription {
             table: "public.t".to_owned(),
@@ -468,6 +469,7 @@ impl FakeTask {
             from_index: 0,
             columns: vec![column],
             notes: None,
+            identity: highwater_connector::TableIdentity::default(),
         };
         SourceRecord {
             kind: RecordKind::TableDescription,

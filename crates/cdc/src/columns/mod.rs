@@ -1,10 +1,15 @@
 //! Debezium's keys that select, mask and shorten columns, and that choose the record key.
 
-use highwater_connector::{Config, Problem, patterns};
+mod follow;
+#[cfg(test)]
+mod follow_tests;
+
+use highwater_connector::{Config, HiddenColumn, Problem, patterns};
 use sha2::Digest;
 
 use crate::filter::{NameFilter, Patterns};
 use crate::schema::{ColumnSchema, LogicalType};
+pub use follow::{ColumnName, Followed, SourceTable};
 
 /// The longest mask, in characters.
 const MAX_MASK: usize = 10_000;
@@ -141,6 +146,8 @@ pub struct ColumnRules {
     /// masks.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
+    /// One table's hidden columns, in the rules that [`Self::follow`] returns.
+    remembered: Vec<HiddenColumn>,
 }
 
 impl ColumnRules {
@@ -178,7 +185,7 @@ impl ColumnRules {
                 keys.push(compile(KEY_COLUMNS, &[pattern])?);
             }
         }
-        Ok(Self { filter: NameFilter { include, exclude }, masks, keys })
+        Ok(Self { filter: NameFilter { include, exclude }, masks, keys, remembered: Vec::new() })
     }
 
     /// Returns true if `message.key.columns` is set.
@@ -191,24 +198,46 @@ impl ColumnRules {
         !self.masks.is_empty() || !self.filter.exclude.is_empty() || self.has_keys()
     }
 
+    /// Returns true if no rule can hide or shorten a value.
+    pub const fn is_empty(&self) -> bool {
+        self.masks.is_empty() && self.filter.exclude.is_empty() && self.filter.include.is_empty()
+    }
+
     /// Returns true if an exclusion or a mask names this column, so that it must not be in a key. As in
     /// Debezium, a column that an include list omits stays in the key.
     pub fn hides(&self, table: &str, column: &ColumnSchema) -> bool {
-        let name = format!("{table}.{}", column.name);
+        let suspected = self.memory(&column.name).into_iter().flat_map(|hidden| &hidden.suspected);
+        let mut names = self.former_names(&column.name);
+        names.extend(suspected.flat_map(|hidden| &hidden.matched).map(ToString::to_string));
+        names.push(format!("{table}.{}", column.name));
         let masks =
             self.masks.iter().filter(|(_, mask)| mask.hides()).map(|(patterns, _)| patterns);
-        masks.chain([&self.filter.exclude]).any(|patterns| patterns.matches(&name))
+        let mut lists = masks.chain([&self.filter.exclude]);
+        lists.any(|patterns| names.iter().any(|name| patterns.matches(name)))
     }
 
     /// Returns true if an exclusion, a mask or a truncation names one of these columns of `table`.
     pub fn restricts<'a>(&self, table: &str, mut columns: impl Iterator<Item = &'a str>) -> bool {
-        let lists =
-            || self.masks.iter().map(|(patterns, _)| patterns).chain([&self.filter.exclude]);
-        lists().any(|patterns| !patterns.is_empty())
+        !(self.masks.is_empty() && self.filter.exclude.is_empty())
             && columns.any(|column| {
-                let name = format!("{table}.{column}");
-                lists().any(|patterns| patterns.matches(&name))
+                self.memory(column).is_some() || self.is_restricted(&format!("{table}.{column}"))
             })
+    }
+
+    /// Returns true if an exclusion, a mask or a truncation matches a qualified column name.
+    fn is_restricted(&self, name: &str) -> bool {
+        self.filter.exclude.matches(name)
+            || self.masks.iter().any(|(patterns, _)| patterns.matches(name))
+    }
+
+    fn memory(&self, column: &str) -> Option<&HiddenColumn> {
+        self.remembered.iter().find(|hidden| hidden.name == column)
+    }
+
+    /// Returns the qualified names under which an exclusion or a mask has matched a column.
+    fn former_names(&self, column: &str) -> Vec<String> {
+        let matched = self.memory(column).into_iter().flat_map(|hidden| &hidden.matched);
+        matched.map(ToString::to_string).collect()
     }
 
     /// Applies the rules to a column of `table`. `length` is its declared length, if it has one.
@@ -225,8 +254,10 @@ impl ColumnRules {
         column: &mut ColumnSchema,
         length: Option<usize>,
     ) {
-        let all: Vec<String> =
+        let mut all: Vec<String> =
             names.iter().chain(related).map(|table| format!("{table}.{}", column.name)).collect();
+        all.extend(self.former_names(&column.name));
+        column.is_excluded |= self.memory(&column.name).is_some_and(|hidden| hidden.is_excluded);
         let Some(name) = all.first() else { return };
         let is_named = |patterns: &Patterns| all.iter().any(|name| patterns.matches(name));
         let NameFilter { include, exclude } = &self.filter;

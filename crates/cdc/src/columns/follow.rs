@@ -1,0 +1,332 @@
+//! Keeps hidden columns hidden through renames and table swaps (rule R10).
+//!
+//! Each table description lists its hidden columns, with the names under which rules matched them.
+//! A column inherits those names from the column that it was, so a rule applies until it is removed.
+
+use std::sync::Arc;
+
+use highwater_connector::{
+    HiddenColumn, QualifiedColumn, TableDescription, TableIdentity, name_parts,
+};
+
+use super::ColumnRules;
+use crate::schema::{At, SchemaHistory};
+
+/// A column of a source table, whether or not it is delivered.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ColumnName {
+    /// The column's id.
+    pub id: Option<String>,
+    /// The column's name.
+    pub name: String,
+}
+
+/// A table as the source sees it, before any column rule applies.
+#[derive(Clone, Copy, Debug)]
+pub struct SourceTable<'a> {
+    /// The table's name in its description.
+    pub table: &'a str,
+    /// The table's name as rules match it, then those of the partitioned tables that contain it.
+    pub names: &'a [String],
+    /// Other tables whose exclusions and masks apply, such as the original of a tool's work table.
+    pub related: &'a [String],
+    /// The table's id, parents and proved drops.
+    pub identity: &'a TableIdentity,
+    /// All columns, in the table's order.
+    pub columns: &'a [ColumnName],
+}
+
+/// The column rules for one version of one table.
+#[derive(Clone, Debug)]
+pub struct Followed {
+    /// The rules, which also hide the columns that they hid under other names.
+    pub rules: ColumnRules,
+    /// The value for [`TableIdentity::hidden`] in the table's description.
+    pub hidden: Vec<HiddenColumn>,
+    /// A sentence for each column that is hidden although no rule names it.
+    pub warnings: Vec<String>,
+    /// The columns whose values were hidden until now. Consumers lack them in existing rows.
+    pub revealed: Vec<String>,
+}
+
+impl ColumnRules {
+    /// Returns the rules for a table at a point in the source's history.
+    pub fn follow(&self, history: &SchemaHistory, table: &SourceTable<'_>, at: At<'_>) -> Followed {
+        let id = table.identity.id.as_deref();
+        let newest = id.and_then(|id| history.by_id(id));
+        let mut stored_here = history.beginning(table.table, at);
+        let own = stored_here.rfind(|known| id.is_some() && known.identity.id.as_deref() == id);
+        // After an offset reset, positions may be lower than those of every description.
+        let own = own.cloned().or_else(|| history.previous(table.table, id, at)).or(newest.clone());
+
+        let mut memory = Memory::new(self, table);
+        if let Some(own) = &own {
+            memory.inherit(own);
+        }
+        if let Some(newest) = newest.filter(|newest| Some(newest) != own.as_ref()) {
+            memory.inherit_unchanged(&newest);
+        }
+        if !self.is_empty() {
+            for other in predecessors(history, table, own.as_deref(), at) {
+                memory.inherit(&other);
+            }
+        }
+        let hidden = memory.finish();
+        let warnings = hidden.iter().filter_map(|column| self.warning(table, column)).collect();
+        let revealed = own.map(|own| revealed(&own, table, &hidden)).unwrap_or_default();
+        let remembered =
+            hidden.iter().filter(|column| column.position.is_some()).cloned().collect();
+        Followed { rules: Self { remembered, ..self.clone() }, hidden, warnings, revealed }
+    }
+
+    /// Returns what the rules say about a column under its present names.
+    fn by_name(&self, table: &SourceTable<'_>, column: &str) -> HiddenColumn {
+        let qualified =
+            |table: &String| QualifiedColumn { table: table.clone(), column: column.to_owned() };
+        let names = table.names.iter().chain(table.related).map(qualified);
+        let unlisted = table.names.first().map(qualified);
+        self.still_applying(
+            table,
+            &HiddenColumn {
+                matched: names.collect(),
+                unlisted: unlisted.into_iter().collect(),
+                ..HiddenColumn::default()
+            },
+        )
+    }
+
+    /// Returns a hidden column without the names whose rules have been removed.
+    fn still_applying(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> HiddenColumn {
+        let include = &self.filter.include;
+        let is_unlisted = |name: &QualifiedColumn| {
+            let mut tables = table.names.iter().skip(1).chain([&name.table]);
+            !include.is_empty()
+                && !tables.any(|table| include.matches(&format!("{table}.{}", name.column)))
+        };
+        let mut column = column.clone();
+        column.matched.retain(|name| self.is_restricted(&name.to_string()));
+        column.unlisted.retain(is_unlisted);
+        let suspected = column.suspected.iter().map(|other| self.still_applying(table, other));
+        column.suspected = suspected.filter(is_hidden).collect();
+        column
+    }
+
+    fn warning(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> Option<String> {
+        let present = self.by_name(table, &column.name);
+        if column.position.is_none() || is_hidden(&present) && column.suspected.is_empty() {
+            return None;
+        }
+        let (cause, state) = match column.suspected.first() {
+            Some(vanished) => (vanished, "is withheld, because it may be the hidden column"),
+            None => (column, "stays hidden, because it was"),
+        };
+        let (former, remedy) = match cause.matched.first() {
+            Some(former) => (former, "remove the exclusion or mask that matches"),
+            None => (cause.unlisted.first()?, "add to column.include.list"),
+        };
+        let name = format!("{}.{}", table.table, column.name);
+        Some(format!("column {name} {state} {former}; to deliver its values, {remedy} {former}"))
+    }
+}
+
+/// Returns the other tables whose values this table may have taken over: the one that had its name,
+/// its related tables, and the most recently described member of its partition tree.
+fn predecessors(
+    history: &SchemaHistory,
+    table: &SourceTable<'_>,
+    own: Option<&TableDescription>,
+    at: At<'_>,
+) -> Vec<Arc<TableDescription>> {
+    let mut found = Vec::new();
+    if own.is_none_or(|own| own.table != table.table) {
+        // Rules match names without quotes.
+        let related = table.related.iter().filter_map(|name| {
+            let is_quoted_form =
+                |known: &&str| known.contains('"') && name_parts(known).join(".") == *name;
+            history.tables().find(|known| known == name || is_quoted_form(known))
+        });
+        let last = |name| history.named_before(name, at).or_else(|| history.newest(name));
+        found.extend(related.chain([table.table]).filter_map(last));
+    }
+    let root = |identity: &TableIdentity| identity.parents.last().and_then(|root| root.id.clone());
+    let tree = root(table.identity);
+    if tree.is_some() && own.is_none_or(|own| root(&own.identity) != tree) {
+        let members = history
+            .newest_by_id()
+            .filter(|known| known.identity.id == tree || root(&known.identity) == tree);
+        found.extend(members.max_by(|a, b| {
+            (&a.from_position, a.from_index, &a.table).cmp(&(
+                &b.from_position,
+                b.from_index,
+                &b.table,
+            ))
+        }));
+    }
+    found.retain(|other| own.is_none_or(|own| own.identity.id != other.identity.id));
+    found
+}
+
+/// Returns the columns that `before` hid, and that are now visible or masked instead of excluded.
+fn revealed(
+    before: &TableDescription,
+    table: &SourceTable<'_>,
+    now: &[HiddenColumn],
+) -> Vec<String> {
+    let was = |column: &ColumnName| {
+        let hidden = || before.identity.hidden.iter().filter(|old| old.position.is_some());
+        let by_id = hidden().find(|old| old.id.is_some() && old.id == column.id);
+        by_id.or_else(|| hidden().find(|old| old.id.is_none() && old.name == column.name))
+    };
+    let is_revealed = |column: &&ColumnName| {
+        let now = now.iter().find(|new| new.position.is_some() && new.name == column.name);
+        was(column).is_some_and(|old| now.is_none_or(|new| old.is_excluded && !new.is_excluded))
+    };
+    table.columns.iter().filter(is_revealed).map(|column| column.name.clone()).collect()
+}
+
+const fn is_hidden(column: &HiddenColumn) -> bool {
+    !column.matched.is_empty() || !column.unlisted.is_empty() || !column.suspected.is_empty()
+}
+
+/// Collects the reasons to hide each column of one table.
+struct Memory<'a> {
+    rules: &'a ColumnRules,
+    table: &'a SourceTable<'a>,
+    /// One entry for each column of the table.
+    columns: Vec<HiddenColumn>,
+    /// Hidden columns that the table lacks and that may return.
+    absent: Vec<HiddenColumn>,
+}
+
+impl<'a> Memory<'a> {
+    fn new(rules: &'a ColumnRules, table: &'a SourceTable<'a>) -> Self {
+        let entry = |(position, column): (usize, &ColumnName)| HiddenColumn {
+            id: column.id.clone(),
+            name: column.name.clone(),
+            position: Some(position),
+            ..rules.by_name(table, &column.name)
+        };
+        let mut columns: Vec<_> = table.columns.iter().enumerate().map(entry).collect();
+        // An include list that omits a whole table, such as a copy that will replace a listed one,
+        // says nothing about its columns. They are left out only while the table has this name.
+        if columns.iter().all(|column| !column.unlisted.is_empty()) {
+            for column in &mut columns {
+                column.unlisted.clear();
+                column.is_excluded = true;
+            }
+        }
+        Self { rules, table, columns, absent: Vec::new() }
+    }
+
+    /// Passes the hidden columns of an earlier description on to the columns that they may be now.
+    fn inherit(&mut self, before: &TableDescription) {
+        let identity = self.table.identity;
+        let is_own = before.identity.id.is_some() && before.identity.id == identity.id;
+        for hidden in &before.identity.hidden {
+            let mut hidden = self.rules.still_applying(self.table, hidden);
+            if is_own {
+                hidden.suspected.retain(|vanished| !self.settle(vanished));
+            }
+            if is_hidden(&hidden) && !(is_own && self.settle(&hidden)) {
+                self.inherit_unproven(before, &hidden, is_own);
+            }
+        }
+    }
+
+    /// Inherits from a later description where both the id and the name are the same.
+    fn inherit_unchanged(&mut self, later: &TableDescription) {
+        for hidden in &later.identity.hidden {
+            let is_same =
+                |column: &&mut HiddenColumn| column.id == hidden.id && column.name == hidden.name;
+            if let Some(column) = self.columns.iter_mut().find(is_same)
+                && !is_hidden(column)
+            {
+                merge(column, &self.rules.still_applying(self.table, hidden));
+            }
+        }
+    }
+
+    /// Returns true if ids prove what became of a hidden column. It then passes on its names.
+    fn settle(&mut self, hidden: &HiddenColumn) -> bool {
+        let Some(id) = &hidden.id else { return false };
+        let Some(column) = self.columns.iter_mut().find(|column| column.id == hidden.id) else {
+            return self.table.identity.dropped_columns.contains(id);
+        };
+        merge(column, hidden);
+        true
+    }
+
+    /// Hides the column that has the hidden column's name, and withholds those that may be it.
+    fn inherit_unproven(&mut self, before: &TableDescription, hidden: &HiddenColumn, is_own: bool) {
+        let known = || {
+            let hidden = before.identity.hidden.iter().map(|old| (&old.id, &old.name, false));
+            before.columns.iter().map(|old| (&old.id, &old.name, old.key)).chain(hidden)
+        };
+        let is_unproven = |column: &HiddenColumn| {
+            !is_own || column.id.is_none() || known().all(|(id, ..)| *id != column.id)
+        };
+        let namesake = self.columns.iter().position(|column| {
+            is_unproven(column) && column.name.eq_ignore_ascii_case(&hidden.name)
+        });
+        if is_own && namesake.is_none() {
+            self.absent.push(HiddenColumn { position: None, ..hidden.clone() });
+        }
+        for (position, column) in self.columns.iter_mut().enumerate() {
+            if namesake == Some(position) {
+                merge(column, hidden);
+                continue;
+            }
+            let named = known().find(|(_, name, _)| name.eq_ignore_ascii_case(&column.name));
+            let is_suspect = match named {
+                // Within one table, a column may have taken the name of another.
+                Some((_, _, is_key)) => is_own && !is_key && namesake != hidden.position,
+                None if is_own => true,
+                // A table that follows a dropped one is often unrelated to it.
+                None if before.identity.is_dropped => {
+                    namesake.is_none() && hidden.position == Some(position)
+                }
+                None => namesake.is_none(),
+            };
+            if is_suspect && hidden.position.is_some() && is_unproven(column) {
+                // Another table's column ids mean nothing in this one.
+                let vanished =
+                    hidden.suspected.iter().chain([hidden]).map(|vanished| HiddenColumn {
+                        id: vanished.id.clone().filter(|_| is_own),
+                        suspected: Vec::new(),
+                        ..vanished.clone()
+                    });
+                add_new(&mut column.suspected, vanished.filter(is_hidden));
+            }
+        }
+    }
+
+    fn finish(self) -> Vec<HiddenColumn> {
+        let exclude = &self.rules.filter.exclude;
+        let mut hidden = self.columns;
+        hidden.retain(|column| column.is_excluded || is_hidden(column));
+        for column in &mut hidden {
+            column.matched.sort();
+            column.unlisted.sort();
+            column.is_excluded |= !column.unlisted.is_empty()
+                || !column.suspected.is_empty()
+                || column.matched.iter().any(|name| exclude.matches(&name.to_string()));
+        }
+        hidden.extend(self.absent);
+        hidden
+    }
+}
+
+/// Gives `column` the reasons for which `earlier` was hidden.
+fn merge(column: &mut HiddenColumn, earlier: &HiddenColumn) {
+    add_new(&mut column.matched, earlier.matched.iter().cloned());
+    add_new(&mut column.unlisted, earlier.unlisted.iter().cloned());
+    add_new(&mut column.suspected, earlier.suspected.iter().cloned());
+}
+
+fn add_new<T: PartialEq>(list: &mut Vec<T>, items: impl Iterator<Item = T>) {
+    for item in items {
+        if !list.contains(&item) {
+            list.push(item);
+        }
+    }
+}

@@ -1,0 +1,202 @@
+use highwater_connector::{Bounds, Config, Parent, TableDescription};
+
+use super::*;
+use crate::schema::tests::{dropping, seen};
+use crate::schema::{ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaHistory};
+
+/// A source that restarts before every observation, so that only stored descriptions remember.
+#[derive(Default)]
+struct Source {
+    rules: ColumnRules,
+    stored: Vec<TableDescription>,
+    position: u32,
+    last: Option<(Followed, Resolved)>,
+}
+
+impl Source {
+    fn with(key: &str, patterns: &str) -> Self {
+        let mut source = Self { position: 100, ..Self::default() };
+        source.configure(key, patterns);
+        source
+    }
+
+    fn configure(&mut self, key: &str, patterns: &str) {
+        self.rules = ColumnRules::read(&Config::default().with(key, patterns)).unwrap();
+    }
+
+    /// Returns the delivered columns. A masked column ends in `*`.
+    fn observe(&mut self, table: &str, observed: ObservedColumns) -> String {
+        self.position += 1;
+        let shown = self.describe(table, observed.clone());
+        let (stored, first) = (self.stored.len(), self.last.clone());
+        // Neither a replay nor a later look at the same table may produce another version.
+        assert_eq!(self.describe(table, observed.clone()), shown);
+        self.position += 1;
+        assert_eq!(self.describe(table, observed), shown);
+        assert_eq!(self.stored.len(), stored);
+        self.last = first;
+        shown
+    }
+
+    fn describe(&mut self, table: &str, mut observed: ObservedColumns) -> String {
+        let mut history = SchemaHistory::new(self.stored.clone());
+        let position = format!("{:04}", self.position);
+        let columns = observed.columns.iter();
+        let columns: Vec<_> =
+            columns.map(|c| ColumnName { id: c.id.clone(), name: c.name.clone() }).collect();
+        let parents = observed.identity.parents.iter().map(|parent| parent.table.clone());
+        let names: Vec<_> = [table.to_owned()].into_iter().chain(parents).collect();
+        let identity = &observed.identity;
+        let source =
+            SourceTable { table, names: &names, related: &[], identity, columns: &columns };
+        let followed = self.rules.follow(&history, &source, (&position, 0));
+        let mut shown = Vec::new();
+        observed.columns.retain(|column| {
+            let mut schema = ColumnSchema::new(&column.name, LogicalType::Text, true);
+            followed.rules.apply_any(&names, &[], &mut schema, None);
+            let mark = if schema.mask.is_some() { "*" } else { "" };
+            shown.extend((!schema.is_excluded).then(|| format!("{}{mark}", column.name)));
+            !schema.is_excluded
+        });
+        observed.identity.hidden.clone_from(&followed.hidden);
+        let resolved = history.resolve(table, observed, (&position, 0));
+        if resolved.fresh {
+            let json = serde_json::to_vec(&*resolved.description).unwrap();
+            self.stored.push(serde_json::from_slice(&json).unwrap());
+        }
+        self.last = Some((followed, resolved));
+        shown.join(" ")
+    }
+
+    fn followed(&self) -> &Followed {
+        &self.last.as_ref().unwrap().0
+    }
+}
+
+const EXCLUDE: &str = "column.exclude.list";
+
+fn excluding_ssn() -> Source {
+    let mut source = Source::with(EXCLUDE, "s.t.ssn");
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=ssn")), "id a");
+    source
+}
+
+#[test]
+fn a_rule_follows_renames_until_it_is_removed() {
+    let mut source = excluding_ssn();
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=tax")), "id a");
+    assert_eq!(source.observe("s.u", seen("T", "1=id 2=a 3=tax")), "id a");
+    assert!(source.followed().warnings[0].contains("s.u.tax stays hidden, because it was s.t.ssn"));
+    assert_eq!(source.observe("s.u", seen("T", "1=id 2=tax 3=a")), "id tax");
+    source.configure(EXCLUDE, "");
+    assert_eq!(source.observe("s.u", seen("T", "1=id 2=tax 3=a")), "id tax a");
+    assert_eq!(source.followed().revealed, ["a"]);
+}
+
+#[test]
+fn a_mask_follows_a_rename_and_its_salt_is_not_stored() {
+    let mut source = Source::with("column.mask.hash.SHA-256.with.salt.pepper", "s.t.ssn");
+    source.observe("s.t", seen("T", "1=id 2=ssn"));
+    assert_eq!(source.observe("s.u", seen("T", "1=id 2=tax")), "id tax*");
+    assert!(!serde_json::to_string(&source.stored).unwrap().contains("pepper"));
+    let column = ColumnSchema::new("tax", LogicalType::Text, true);
+    assert!(source.followed().rules.hides("s.u", &column));
+}
+
+#[test]
+fn a_rule_follows_a_swap_of_tables() {
+    let mut source = excluding_ssn();
+    source.observe("s.t", seen("T", "1=id 2=a 3=tax"));
+    assert_eq!(source.observe("s.t", seen("COPY", "1=id 2=a 3=tax 4=b")), "id a b");
+    // The next copy renames the hidden column.
+    assert_eq!(source.observe("s.t", seen("NEXT", "1=id 2=a 3=code 4=b")), "id a b");
+    assert!(source.followed().warnings[0].contains("s.t.code is withheld"));
+}
+
+#[test]
+fn a_rule_survives_an_offset_reset() {
+    for (id, columns) in [("T", "1=id 2=a 3=tax"), ("NEW", "7=id 8=a 9=tax")] {
+        let mut source = excluding_ssn();
+        source.observe("s.t", seen("T", "1=id 2=a 3=tax"));
+        source.position = 0;
+        assert_eq!(source.observe("s.t", seen(id, columns)), "id a");
+    }
+}
+
+#[test]
+fn an_unproven_column_is_withheld_until_the_hidden_one_is_found() {
+    let mut source = excluding_ssn();
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a x=tax y=b")), "id a");
+    assert_eq!(source.followed().warnings.len(), 2);
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=tax y=b")), "id a b");
+    assert_eq!(source.followed().revealed, ["b"]);
+}
+
+#[test]
+fn an_unproven_swap_of_names_withholds_both_columns() {
+    assert_eq!(excluding_ssn().observe("s.t", seen("T", "x=id y=ssn z=a")), "id");
+    assert_eq!(excluding_ssn().observe("s.t", seen("T", "x=id y=a z=ssn")), "id a");
+}
+
+#[test]
+fn a_proved_drop_withholds_nothing() {
+    let mut source = excluding_ssn();
+    assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 2=a 4=b"), "3")), "id a b");
+    assert!(source.followed().warnings.is_empty());
+}
+
+#[test]
+fn a_hidden_column_that_returns_is_still_hidden() {
+    let mut source = excluding_ssn();
+    source.observe("s.t", seen("T", "1=id 2=a"));
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=tax 4=b")), "id a b");
+}
+
+#[test]
+fn an_unlisted_column_cannot_take_a_listed_name() {
+    let mut source = Source::with("column.include.list", "s.t.(id|a)");
+    source.observe("s.t", seen("T", "1=id 2=a 3=ssn"));
+    assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 3=a"), "2")), "id");
+    source.configure("column.include.list", "s.t.(id|a|ssn)");
+    assert_eq!(source.observe("s.t", seen("T", "1=id 3=a")), "id a");
+}
+
+#[test]
+fn a_copy_that_an_include_list_omits_is_delivered_under_the_listed_name() {
+    let mut source = Source::with("column.include.list", "s.t.(id|a)");
+    assert_eq!(source.observe("s.copy", seen("C", "1=id 2=a 3=ssn")), "");
+    assert_eq!(source.observe("s.t", seen("C", "1=id 2=a 3=ssn")), "id a");
+}
+
+#[test]
+fn a_new_exclusion_is_no_drop() {
+    let mut source = Source::with(EXCLUDE, "");
+    source.observe("s.t", seen("T", "1=id 2=ssn"));
+    source.configure(EXCLUDE, "s.t.ssn");
+    source.observe("s.t", seen("T", "1=id 2=ssn"));
+    let actions = source.last.unwrap().1.change.unwrap().actions;
+    assert!(matches!(
+        actions[..],
+        [SchemaAction::ColumnRemoved { reason: RemovalReason::Excluded, .. }]
+    ));
+}
+
+#[test]
+fn a_new_partition_hides_what_its_siblings_hide_and_shows_no_bounds_of_it() {
+    let partition = |id, column: &str| {
+        let mut observed = seen(id, &format!("1=id 2={column}"));
+        let bounds =
+            Bounds::List { column: column.to_owned(), values: vec![Some("secret".to_owned())] };
+        observed.identity.parents = vec![Parent {
+            table: "s.t".to_owned(),
+            id: Some("T".to_owned()),
+            bounds: Some(bounds),
+        }];
+        observed
+    };
+    let mut source = Source::with(EXCLUDE, "s.t.ssn");
+    source.observe("s.t1", partition("T1", "ssn"));
+    source.observe("s.t1", partition("T1", "tax"));
+    assert_eq!(source.observe("s.t2", partition("T2", "tax")), "id");
+    assert!(!serde_json::to_string(&source.stored).unwrap().contains("secret"));
+}

@@ -1,0 +1,263 @@
+//! Computes the difference between two table descriptions by id (rule R9).
+
+use highwater_connector::{Bounds, Column, Parent, TableDescription, TableIdentity};
+use serde::{Deserialize, Serialize};
+
+/// A change of one table. It is the `schema_change` member of a `ddl` record.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SchemaChange {
+    /// The table's qualified name after the change.
+    pub table: String,
+    /// The table's id.
+    #[serde(default)]
+    pub table_id: Option<String>,
+    /// The version of the description that the change leads to.
+    pub version: u32,
+    /// The delivered columns after the change. For a dropped table, its last columns.
+    pub columns: Vec<Column>,
+    /// The partitioned tables that contain the table after the change, nearest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<Parent>,
+    /// The differences, in the order of the variants of [`SchemaAction`].
+    pub actions: Vec<SchemaAction>,
+}
+
+/// One difference between two descriptions of a table.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the fields are ids, names, and values before and after")]
+pub enum SchemaAction {
+    /// The table has no earlier description.
+    TableCreated,
+    /// The table had another name.
+    TableRenamed { from: String },
+    /// The name belonged to the table with this id. That table may still exist: in a swap, a later
+    /// change renames it.
+    TableReplaced { id: Option<String> },
+    /// The table was dropped. If it was a partition, its rows have left its parents.
+    TableDropped,
+    /// The table's rows have left these parents.
+    PartitionDetached { parents: Vec<Parent> },
+    /// The table's rows have joined the change's parents.
+    PartitionAttached,
+    /// A partitioned table that contains the table was renamed.
+    ParentRenamed { id: Option<String>, from: String, to: String },
+    /// The source has proved that the column was dropped.
+    ColumnDropped { id: Option<String>, name: String },
+    /// Records leave the column out from here on, but it may still exist.
+    ColumnRemoved { id: Option<String>, name: String, reason: RemovalReason },
+    /// A column was renamed. All renames of one change are simultaneous, so they can be a swap.
+    ColumnRenamed { id: Option<String>, from: String, to: String },
+    /// A column has another type.
+    ColumnRetyped { id: Option<String>, name: String, from: String, to: String },
+    /// A column began or ceased to accept NULL.
+    NullabilityChanged { id: Option<String>, name: String, nullable: bool },
+    /// Records have a new column.
+    ColumnAdded { id: Option<String>, name: String, source_type: String },
+    /// Other columns form the key. `from` has the names before the change.
+    KeyChanged { from: Vec<String>, to: Vec<String> },
+    /// The remaining columns have another order.
+    ColumnsReordered,
+    /// An action that a later release wrote.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The reason why a column left a description without a proved drop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RemovalReason {
+    /// A rule hides the column.
+    Excluded,
+    /// The source cannot tell what happened to the column.
+    Unproven,
+}
+
+impl SchemaChange {
+    /// Returns the change that leads from `before` to `after`, or `None` if consumers see none.
+    ///
+    /// Tables and columns are paired by id, or by name if either description lacks the id.
+    pub fn between(before: Option<&TableDescription>, after: &TableDescription) -> Option<Self> {
+        let actions = match before.filter(|before| !before.identity.is_dropped) {
+            None if after.identity.is_dropped && before.is_some() => Vec::new(),
+            _ if after.identity.is_dropped => vec![SchemaAction::TableDropped],
+            Some(before) if is_same_table(before, after) => alterations(before, after),
+            Some(before) if before.table == after.table => {
+                let id = before.identity.id.clone();
+                vec![SchemaAction::TableCreated, SchemaAction::TableReplaced { id }]
+            }
+            _ => vec![SchemaAction::TableCreated],
+        };
+        (!actions.is_empty()).then(|| Self {
+            table: after.table.clone(),
+            table_id: after.identity.id.clone(),
+            version: after.version,
+            columns: after.columns.clone(),
+            parents: after.identity.parents.clone(),
+            actions,
+        })
+    }
+
+    /// Returns true if the only change is that the table is described for the first time.
+    pub fn is_creation(&self) -> bool {
+        self.actions == [SchemaAction::TableCreated]
+    }
+
+    /// Returns the description that the change leads to, as far as the change shows it. It has no
+    /// position and no hidden columns.
+    pub fn description(&self) -> TableDescription {
+        let dropped = self.actions.iter().filter_map(|action| match action {
+            SchemaAction::ColumnDropped { id, .. } => id.clone(),
+            _ => None,
+        });
+        TableDescription {
+            table: self.table.clone(),
+            version: self.version,
+            columns: self.columns.clone(),
+            identity: TableIdentity {
+                id: self.table_id.clone(),
+                parents: self.parents.clone(),
+                dropped_columns: dropped.collect(),
+                is_dropped: self.actions.contains(&SchemaAction::TableDropped),
+                ..TableIdentity::default()
+            },
+            ..TableDescription::default()
+        }
+    }
+}
+
+fn is_same_table(before: &TableDescription, after: &TableDescription) -> bool {
+    match (&before.identity.id, &after.identity.id) {
+        (Some(old), Some(new)) => old == new,
+        _ => before.table == after.table,
+    }
+}
+
+/// Returns true if two versions of a table mean the same column.
+pub(super) fn is_same_column(old: &Column, new: &Column) -> bool {
+    match (&old.id, &new.id) {
+        (Some(old), Some(new)) => old == new,
+        _ => old.name == new.name,
+    }
+}
+
+fn alterations(before: &TableDescription, after: &TableDescription) -> Vec<SchemaAction> {
+    let mut actions = Vec::new();
+    if before.table != after.table {
+        actions.push(SchemaAction::TableRenamed { from: before.table.clone() });
+    }
+    // A description without an id does not say whether its table is a partition.
+    if before.identity.id.is_some() && after.identity.id.is_some() {
+        actions.extend(partition_actions(&before.identity.parents, &after.identity.parents));
+    }
+    actions.extend(departures(before, after));
+    actions.extend(column_actions(&before.columns, &after.columns));
+    actions
+}
+
+fn partition_actions(before: &[Parent], after: &[Parent]) -> Vec<SchemaAction> {
+    let pairs = || before.iter().zip(after);
+    if before.len() == after.len() && pairs().all(|(old, new)| is_same_place(old, new)) {
+        let renamed = pairs().filter(|(old, new)| old.table != new.table);
+        let action = |(old, new): (&Parent, &Parent)| SchemaAction::ParentRenamed {
+            id: new.id.clone(),
+            from: old.table.clone(),
+            to: new.table.clone(),
+        };
+        return renamed.map(action).collect();
+    }
+    let detached =
+        (!before.is_empty()).then(|| SchemaAction::PartitionDetached { parents: before.to_vec() });
+    detached
+        .into_iter()
+        .chain((!after.is_empty()).then_some(SchemaAction::PartitionAttached))
+        .collect()
+}
+
+/// Compares parents and limits. The names of the partition key's columns may have changed.
+fn is_same_place(old: &Parent, new: &Parent) -> bool {
+    let is_same_parent = match (&old.id, &new.id) {
+        (Some(old), Some(new)) => old == new,
+        _ => old.table == new.table,
+    };
+    is_same_parent
+        && match (&old.bounds, &new.bounds) {
+            (
+                Some(Bounds::Range { from, to, .. }),
+                Some(Bounds::Range { from: new_from, to: new_to, .. }),
+            ) => from == new_from && to == new_to,
+            (Some(Bounds::List { values, .. }), Some(Bounds::List { values: new_values, .. })) => {
+                values == new_values
+            }
+            (old, new) => old.is_none() || new.is_none(),
+        }
+}
+
+/// Returns the proved drops, then the columns that left for another reason.
+fn departures(before: &TableDescription, after: &TableDescription) -> Vec<SchemaAction> {
+    let TableIdentity { dropped_columns, hidden, .. } = &after.identity;
+    let is_dropped = |id: Option<&String>| id.is_some_and(|id| dropped_columns.contains(id));
+    let (mut dropped, mut removed) = (Vec::new(), Vec::new());
+    for old in &before.columns {
+        if after.columns.iter().any(|new| is_same_column(old, new)) {
+            continue;
+        }
+        let (id, name) = (old.id.clone(), old.name.clone());
+        if is_dropped(id.as_ref()) {
+            dropped.push(SchemaAction::ColumnDropped { id, name });
+            continue;
+        }
+        let is_hidden = hidden
+            .iter()
+            .filter(|hidden| hidden.position.is_some())
+            .any(|hidden| if id.is_some() { hidden.id == id } else { hidden.name == name });
+        let reason = if is_hidden { RemovalReason::Excluded } else { RemovalReason::Unproven };
+        removed.push(SchemaAction::ColumnRemoved { id, name, reason });
+    }
+    dropped.extend(removed);
+    dropped
+}
+
+fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
+    let earlier = |new: &Column| before.iter().position(|old| is_same_column(old, new));
+    let kept: Vec<(&Column, &Column)> =
+        after.iter().filter_map(|new| Some((before.get(earlier(new)?)?, new))).collect();
+    let mut actions = Vec::new();
+    for (old, new) in kept.iter().filter(|(old, new)| old.name != new.name) {
+        let (id, from, to) = (new.id.clone(), old.name.clone(), new.name.clone());
+        actions.push(SchemaAction::ColumnRenamed { id, from, to });
+    }
+    for (old, new) in kept.iter().filter(|(old, new)| type_of(old) != type_of(new)) {
+        let (from, to) = (old.source_type.clone(), new.source_type.clone());
+        let (id, name) = (new.id.clone(), new.name.clone());
+        actions.push(SchemaAction::ColumnRetyped { id, name, from, to });
+    }
+    for (_, new) in kept.iter().filter(|(old, new)| old.nullable != new.nullable) {
+        let (id, name) = (new.id.clone(), new.name.clone());
+        actions.push(SchemaAction::NullabilityChanged { id, name, nullable: new.nullable });
+    }
+    for new in after.iter().filter(|new| earlier(new).is_none()) {
+        let (id, name, source_type) = (new.id.clone(), new.name.clone(), new.source_type.clone());
+        actions.push(SchemaAction::ColumnAdded { id, name, source_type });
+    }
+    let key = |columns: &[Column]| -> Vec<String> {
+        columns.iter().filter(|column| column.key).map(|column| column.name.clone()).collect()
+    };
+    let (from, to) = (key(before), key(after));
+    let kept_key = kept.iter().filter(|(old, new)| old.key && new.key).count();
+    if kept_key != from.len() || kept_key != to.len() {
+        actions.push(SchemaAction::KeyChanged { from, to });
+    }
+    if !after.iter().filter_map(earlier).is_sorted() {
+        actions.push(SchemaAction::ColumnsReordered);
+    }
+    actions
+}
+
+/// Returns the text that identifies a column's type. Some sources append the nullability to it.
+fn type_of(column: &Column) -> &str {
+    match column.type_id.as_str() {
+        "" => &column.source_type,
+        type_id => type_id.strip_suffix(" not null").unwrap_or(type_id),
+    }
+}

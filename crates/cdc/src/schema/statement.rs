@@ -1,0 +1,219 @@
+//! Writes a schema change as SQL, for sources that cannot deliver the original statement.
+
+use highwater_connector::{Column, name_parts};
+
+use super::{RemovalReason, SchemaAction, SchemaChange};
+
+/// The SQL dialect of an inferred statement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants are the databases' names")]
+pub enum Dialect {
+    Postgres,
+    MySql,
+    SqlServer,
+    Oracle,
+}
+
+impl Dialect {
+    fn quote(self, name: &str) -> String {
+        match self {
+            Self::Postgres | Self::Oracle => format!("\"{}\"", name.replace('"', "\"\"")),
+            Self::MySql => format!("`{}`", name.replace('`', "``")),
+            Self::SqlServer => format!("[{}]", name.replace(']', "]]")),
+        }
+    }
+
+    /// Quotes the last two parts of a qualified name, which leaves out Oracle's container.
+    fn table(self, qualified: &str) -> String {
+        let parts = name_parts(qualified);
+        self.list(parts.iter().skip(parts.len().saturating_sub(2)), ".")
+    }
+
+    fn list<'a>(self, names: impl Iterator<Item = &'a String>, separator: &str) -> String {
+        names.map(|name| self.quote(name)).collect::<Vec<_>>().join(separator)
+    }
+
+    /// Returns a column's name and type. Two dialects must repeat `not null` in every definition.
+    fn definition(self, column: &Column) -> String {
+        let is_required = !column.nullable && matches!(self, Self::MySql | Self::SqlServer);
+        let constraint = if is_required { " not null" } else { "" };
+        format!("{} {}{constraint}", self.quote(&column.name), column.source_type)
+    }
+}
+
+impl SchemaChange {
+    /// Returns statements that would cause this change. They contain no values or defaults.
+    /// Differences that have no statement follow as a comment.
+    pub fn statement(&self, dialect: Dialect) -> String {
+        let table = dialect.table(&self.table);
+        let mut script = Script { change: self, dialect, table, sql: vec![], remarks: vec![] };
+        let mut renames = Vec::new();
+        for action in &self.actions {
+            if let SchemaAction::ColumnRenamed { from, to, .. } = action {
+                renames.push(Rename { from: from.clone(), to: to.clone() });
+            } else {
+                script.rename_columns(&mut renames);
+                script.add(action);
+            }
+        }
+        script.rename_columns(&mut renames);
+        if !script.remarks.is_empty() {
+            // A line break in a name would end the comment.
+            script.sql.push(format!("-- {}", script.remarks.join("; ").replace(['\n', '\r'], " ")));
+        }
+        script.sql.join("; ")
+    }
+}
+
+struct Rename {
+    from: String,
+    to: String,
+}
+
+/// The statements of one change, while they are collected.
+struct Script<'a> {
+    change: &'a SchemaChange,
+    dialect: Dialect,
+    /// The table's quoted name after the change.
+    table: String,
+    sql: Vec<String>,
+    remarks: Vec<String>,
+}
+
+impl Script<'_> {
+    fn add(&mut self, action: &SchemaAction) {
+        let (dialect, table) = (self.dialect, self.table.clone());
+        match action {
+            SchemaAction::TableCreated => self.create_table(),
+            SchemaAction::TableRenamed { from } => self.rename_table(from, &self.change.table),
+            SchemaAction::ParentRenamed { from, to, .. } => self.rename_table(from, to),
+            SchemaAction::TableReplaced { .. } => {
+                self.remarks.push(format!("{table} replaces another table of that name"));
+            }
+            SchemaAction::TableDropped => self.sql.push(format!("DROP TABLE {table}")),
+            SchemaAction::PartitionDetached { parents } => {
+                let parent = parents.first().map(|parent| dialect.table(&parent.table));
+                self.remarks.extend(parent.map(|name| format!("{table} was detached from {name}")));
+            }
+            SchemaAction::PartitionAttached => {
+                let parent = self.change.parents.first().map(|parent| dialect.table(&parent.table));
+                self.remarks.extend(parent.map(|name| format!("{table} was attached to {name}")));
+            }
+            SchemaAction::ColumnRemoved { name, reason: RemovalReason::Excluded, .. } => {
+                self.remarks.push(format!("column {} of {table} is excluded", dialect.quote(name)));
+            }
+            SchemaAction::ColumnDropped { name, .. } | SchemaAction::ColumnRemoved { name, .. } => {
+                self.alter(&format!("DROP COLUMN {}", dialect.quote(name)));
+            }
+            SchemaAction::ColumnRetyped { name, .. }
+            | SchemaAction::NullabilityChanged { name, .. }
+            | SchemaAction::ColumnAdded { name, .. } => {
+                if let Some(column) = self.change.columns.iter().find(|column| column.name == *name)
+                {
+                    self.alter(&column_clause(dialect, action, column));
+                }
+            }
+            SchemaAction::KeyChanged { to, .. } if to.is_empty() => {
+                self.remarks.push(format!("{table} no longer has a record key"));
+            }
+            SchemaAction::KeyChanged { to, .. } => {
+                self.alter(&format!("ADD PRIMARY KEY ({})", dialect.list(to.iter(), ", ")));
+            }
+            SchemaAction::ColumnsReordered => {
+                self.remarks.push(format!("the columns of {table} have another order"));
+            }
+            SchemaAction::ColumnRenamed { .. } | SchemaAction::Unknown => {}
+        }
+    }
+
+    fn alter(&mut self, clause: &str) {
+        let statement = format!("ALTER TABLE {} {clause}", self.table);
+        // One definition can cover both a new type and a new nullability.
+        if !self.sql.contains(&statement) {
+            self.sql.push(statement);
+        }
+    }
+
+    fn create_table(&mut self) {
+        let (dialect, columns) = (self.dialect, &self.change.columns);
+        let mut parts: Vec<String> =
+            columns.iter().map(|column| dialect.definition(column)).collect();
+        let key = columns.iter().filter(|column| column.key).map(|column| &column.name);
+        let key = dialect.list(key, ", ");
+        if !key.is_empty() {
+            parts.push(format!("PRIMARY KEY ({key})"));
+        }
+        self.sql.push(format!("CREATE TABLE {} ({})", self.table, parts.join(", ")));
+    }
+
+    fn rename_table(&mut self, from: &str, to: &str) {
+        let dialect = self.dialect;
+        let (old, new) = (name_parts(from), name_parts(to));
+        let mut current = dialect.table(from);
+        let ([.., old_schema, old_name], [.., schema, name], false) =
+            (&old[..], &new[..], dialect == Dialect::MySql)
+        else {
+            return self.sql.push(format!("RENAME TABLE {current} TO {}", dialect.table(to)));
+        };
+        if old_schema != schema {
+            let schema = dialect.quote(schema);
+            self.sql.push(match dialect {
+                Dialect::SqlServer => format!("ALTER SCHEMA {schema} TRANSFER {current}"),
+                _ => format!("ALTER TABLE {current} SET SCHEMA {schema}"),
+            });
+            current = format!("{schema}.{}", dialect.quote(old_name));
+        }
+        if old_name != name {
+            self.sql.push(match dialect {
+                Dialect::SqlServer => sp_rename(&current, name),
+                _ => format!("ALTER TABLE {current} RENAME TO {}", dialect.quote(name)),
+            });
+        }
+    }
+
+    /// Orders simultaneous renames so that each new name is free. A cycle uses a temporary name.
+    fn rename_columns(&mut self, renames: &mut Vec<Rename>) {
+        while !renames.is_empty() {
+            let is_free = |rename: &Rename| renames.iter().all(|other| other.from != rename.to);
+            let Rename { from, to } = if let Some(index) = renames.iter().position(is_free) {
+                renames.remove(index)
+            } else {
+                let Rename { from, to } = renames.remove(0);
+                let temporary = format!("{from}__swap");
+                renames.push(Rename { from: temporary.clone(), to });
+                Rename { from, to: temporary }
+            };
+            let from = self.dialect.quote(&from);
+            if self.dialect == Dialect::SqlServer {
+                self.sql.push(sp_rename(&format!("{}.{from}", self.table), &to) + ", 'COLUMN'");
+            } else {
+                self.alter(&format!("RENAME COLUMN {from} TO {}", self.dialect.quote(&to)));
+            }
+        }
+    }
+}
+
+/// Returns the `ALTER TABLE` clause that adds a column, or changes its type or nullability.
+fn column_clause(dialect: Dialect, action: &SchemaAction, column: &Column) -> String {
+    let (name, definition) = (dialect.quote(&column.name), dialect.definition(column));
+    match (action, dialect) {
+        (SchemaAction::ColumnAdded { .. }, Dialect::Postgres | Dialect::MySql) => {
+            format!("ADD COLUMN {definition}")
+        }
+        (SchemaAction::ColumnAdded { .. }, _) => format!("ADD {definition}"),
+        (_, Dialect::MySql) => format!("MODIFY COLUMN {definition}"),
+        (_, Dialect::SqlServer) => format!("ALTER COLUMN {definition}"),
+        (SchemaAction::ColumnRetyped { .. }, Dialect::Oracle) => format!("MODIFY {definition}"),
+        (SchemaAction::ColumnRetyped { .. }, _) => {
+            format!("ALTER COLUMN {name} TYPE {}", column.source_type)
+        }
+        (_, Dialect::Oracle) if column.nullable => format!("MODIFY {name} NULL"),
+        (_, Dialect::Oracle) => format!("MODIFY {name} NOT NULL"),
+        _ if column.nullable => format!("ALTER COLUMN {name} DROP NOT NULL"),
+        _ => format!("ALTER COLUMN {name} SET NOT NULL"),
+    }
+}
+
+fn sp_rename(object: &str, name: &str) -> String {
+    format!("EXEC sp_rename '{}', '{}'", object.replace('\'', "''"), name.replace('\'', "''"))
+}

@@ -1,0 +1,136 @@
+//! The parts of a table description that identify a table across renames (rules R9 and R10).
+
+use serde::{Deserialize, Serialize};
+
+/// A table's id, its place in a partition tree, and the columns that its records do not show.
+///
+/// Ids are opaque text that the source chooses. Descriptions from release 0.2.0 have none.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableIdentity {
+    /// The table's id. It survives a rename and is never used for another table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Orders the descriptions that have this id. Versions cannot, because each name has its own.
+    pub revision: u32,
+    /// The partitioned tables that contain this table, nearest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<Parent>,
+    /// The ids of the columns that the source has proved dropped, in this version or an earlier one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dropped_columns: Vec<String>,
+    /// The columns that a rule excludes or masks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hidden: Vec<HiddenColumn>,
+    /// Whether the table was dropped. Such a description repeats the table's last columns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dropped: bool,
+}
+
+impl TableIdentity {
+    /// Returns true if nothing is known, as in a description from release 0.2.0.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A partitioned table that contains a partition, directly or through other partitions.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Parent {
+    /// The partitioned table's qualified name.
+    pub table: String,
+    /// The partitioned table's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The rows that belong to this parent's child. `None` for a hash or default partition, and if
+    /// the partition key is an expression or a hidden column.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bounds: Option<Bounds>,
+}
+
+/// The values of the partition key that a partition holds, as the source's text.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Bounds {
+    /// A range of keys, compared column by column.
+    Range {
+        /// The columns of the partition key.
+        columns: Vec<String>,
+        /// The inclusive lower limit of each column.
+        from: Vec<Limit>,
+        /// The exclusive upper limit of each column.
+        to: Vec<Limit>,
+    },
+    /// A list of keys.
+    List {
+        /// The column of the partition key.
+        column: String,
+        /// The values. `None` is NULL.
+        values: Vec<Option<String>>,
+    },
+}
+
+impl Bounds {
+    /// Returns the columns of the partition key.
+    pub fn columns(&self) -> &[String] {
+        match self {
+            Self::Range { columns, .. } => columns,
+            Self::List { column, .. } => std::slice::from_ref(column),
+        }
+    }
+}
+
+/// One column's limit in a range partition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Limit {
+    /// Below every value.
+    Min,
+    /// This value.
+    Value(String),
+    /// Above every value.
+    Max,
+}
+
+/// A column that a rule excludes or masks, with the names under which rules have hidden it.
+///
+/// The rules themselves are not stored, because a mask's key can contain a salt. A rule keeps
+/// applying while it matches one of these names.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HiddenColumn {
+    /// The column's id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The column's name.
+    pub name: String,
+    /// The index among all the table's columns. `None` if the column vanished without a proved drop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<usize>,
+    /// Whether records leave the column out. Otherwise they show it masked or truncated.
+    pub is_excluded: bool,
+    /// The names that an exclusion or a mask has matched.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub matched: Vec<QualifiedColumn>,
+    /// The names that an include list has omitted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unlisted: Vec<QualifiedColumn>,
+    /// The vanished hidden columns whose values this column may hold under another name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspected: Vec<Self>,
+}
+
+/// A column's name, with the table name that column rules match.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct QualifiedColumn {
+    /// The table, such as `public.orders`.
+    pub table: String,
+    /// The column.
+    pub column: String,
+}
+
+impl std::fmt::Display for QualifiedColumn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}.{}", self.table, self.column)
+    }
+}
