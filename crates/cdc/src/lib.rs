@@ -3,8 +3,9 @@
 //! A source decodes its database's log into a [`Change`]. This crate does the rest, once for every
 //! database: [`filter`] selects tables, [`columns`] selects and masks columns, [`schema`] describes
 //! them, [`encode`] writes keys and envelopes, [`route`] makes the records, and [`snapshot`] plans
-//! snapshots. [`debezium`] has Debezium's keys, signals and side records. Streams and sinks read the
-//! records back through [`decode`]. Only [`task`] does I/O, and only with the log.
+//! snapshots. [`debezium`] has Debezium's keys, signals and side records. [`source`] has the life
+//! cycle of a source: its settings, snapshot jobs, output, status and loop. Streams and sinks read the
+//! records back through [`decode`]. Only [`task`] and [`source`] do I/O, and only with the log.
 //!
 //! ```
 //! use highwater_cdc::encode::{Encoder, Format, JsonEncoder};
@@ -46,6 +47,7 @@ pub mod schema;
 pub mod settings;
 pub mod skip;
 pub mod snapshot;
+pub mod source;
 pub mod task;
 
 pub use change::{

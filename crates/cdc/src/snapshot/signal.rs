@@ -7,6 +7,8 @@ use super::check_condition;
 /// The maximum size of a signal, in bytes.
 const MAX_SIGNAL_BYTES: usize = 1 << 20;
 
+type CheckCondition = fn(&str) -> Result<(), &'static str>;
+
 /// The action that a signal requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "one variant for each signal type")]
@@ -76,6 +78,11 @@ struct Data {
 impl Signal {
     /// Reads the value of a record.
     pub fn read(value: &[u8]) -> Self {
+        Self::read_with(value, check_condition)
+    }
+
+    /// Reads the value of a record, and validates its SQL condition with `check`.
+    pub(crate) fn read_with(value: &[u8], check: CheckCondition) -> Self {
         let written = match value.len() {
             ..=MAX_SIGNAL_BYTES => serde_json::from_slice(value).map_err(|error| error.to_string()),
             _ => Err(format!("the record is longer than {MAX_SIGNAL_BYTES} bytes")),
@@ -83,7 +90,7 @@ impl Signal {
         match written {
             Ok(Written { id, kind, data }) => Self {
                 id: id.as_str().map_or_else(|| id.to_string(), str::to_owned),
-                request: request(&kind, data.unwrap_or_default()),
+                request: request(&kind, data.unwrap_or_default(), check),
                 kind,
             },
             Err(why) => {
@@ -94,9 +101,9 @@ impl Signal {
     }
 }
 
-fn request(kind: &str, data: Data) -> Result<Request, Refusal> {
+fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Refusal> {
     match kind {
-        "snapshot" => snapshot(data),
+        "snapshot" => snapshot(data, check),
         "snapshot-pause" => Ok(Request::Pause),
         "snapshot-resume" => Ok(Request::Resume),
         "snapshot-stop" => Ok(Request::Stop),
@@ -110,11 +117,11 @@ fn request(kind: &str, data: Data) -> Result<Request, Refusal> {
     }
 }
 
-fn snapshot(Data { tables, predicate, .. }: Data) -> Result<Request, Refusal> {
+fn snapshot(Data { tables, predicate, .. }: Data, check: CheckCondition) -> Result<Request, Refusal> {
     if tables.is_empty() {
         return Err(Refusal::Invalid("data.tables must list at least one table".to_owned()));
     }
-    let checked = predicate.as_deref().map_or(Ok(()), check_condition);
+    let checked = predicate.as_deref().map_or(Ok(()), check);
     checked.map_err(|fault| Refusal::Invalid(format!("data.predicate {fault}")))?;
     Ok(Request::Snapshot { tables, predicate })
 }

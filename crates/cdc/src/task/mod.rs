@@ -9,7 +9,7 @@ pub mod vanished;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use highwater_connector::{OwnRecord, TaskStore};
+use highwater_connector::{ConnectorError, OwnRecord, TaskStore};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -59,6 +59,18 @@ impl Signals {
         });
         Self { records, _work: work }
     }
+}
+
+/// Returns the offset after the last record of a side topic, or `from` if it has none from there on.
+///
+/// # Errors
+/// When the log cannot be read.
+pub async fn topic_end(store: &dyn TaskStore, topic: &str, from: i64) -> Result<i64, ConnectorError> {
+    let mut end = from;
+    if store.topic_id(topic).await?.is_some() {
+        store.read_back(topic, from, &mut |record| end = record.offset + 1).await?;
+    }
+    Ok(end)
 }
 
 /// Returns this machine's clock, in microseconds since 1970.

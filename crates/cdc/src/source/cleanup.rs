@@ -1,0 +1,85 @@
+//! Decides how a snapshot removes the rows that consumers have and the table no longer has (rule R7).
+
+use highwater_connector::RecordPath;
+
+use super::{NoRow, SourceSettings};
+use crate::Op;
+
+/// The facts about one snapshot of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct TableRead {
+    /// Whether the snapshot leaves out rows, for example by a condition.
+    pub is_partial: bool,
+    /// Whether consumers may have rows of the table from before this snapshot.
+    pub is_repeat: bool,
+    /// Whether the table's records have a key.
+    pub has_key: bool,
+}
+
+impl TableRead {
+    /// Returns true if consumers must end up with only the rows of this snapshot.
+    const fn replaces(self, settings: &SourceSettings) -> bool {
+        // With deletes skipped, consumers keep the deleted rows on purpose.
+        !(self.is_partial || self.is_repeat && settings.skipped.delete)
+    }
+
+    /// Returns true if the snapshot neither removes nor overwrites the rows that consumers have.
+    pub const fn repeats_rows(self, settings: &SourceSettings) -> bool {
+        self.is_repeat && !self.has_key && settings.skipped.delete
+    }
+}
+
+/// The records that a snapshot writes before or after its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cleanup {
+    /// No record.
+    Nothing,
+    /// `snapshot_begin`, at which a trail's consumers empty their copy.
+    BeginMark,
+    /// `snapshot_end`.
+    EndMark,
+    /// A truncate record, because rows without a key cannot have tombstones.
+    Truncate,
+    /// A tombstone for each key that the snapshot did not deliver.
+    Tombstones,
+}
+
+impl Cleanup {
+    /// Returns the operation if the cleanup is one record. A mark names the snapshot's `point`.
+    pub const fn op(self, point: &str) -> Option<Op<'_, NoRow>> {
+        match self {
+            Self::BeginMark => Some(Op::SnapshotBegin(point)),
+            Self::EndMark => Some(Op::SnapshotEnd(point)),
+            Self::Truncate => Some(Op::Truncate),
+            Self::Nothing | Self::Tombstones => None,
+        }
+    }
+}
+
+/// Returns the cleanup before a snapshot's rows: `Nothing`, `BeginMark` or `Truncate`.
+pub const fn before_first_row(settings: &SourceSettings, read: TableRead) -> Cleanup {
+    if !read.replaces(settings) {
+        Cleanup::Nothing
+    } else if !settings.is_per_table {
+        Cleanup::BeginMark
+    } else if read.is_repeat && !read.has_key && !settings.skipped.truncate {
+        Cleanup::Truncate
+    } else {
+        Cleanup::Nothing
+    }
+}
+
+/// Returns the cleanup after a snapshot's rows: `Nothing`, `EndMark` or `Tombstones`. A table
+/// without a key gets `Tombstones` too, because it may have had a key earlier.
+pub fn after_last_row(settings: &SourceSettings, read: TableRead) -> Cleanup {
+    if !read.replaces(settings) {
+        Cleanup::Nothing
+    } else if !settings.is_per_table {
+        Cleanup::EndMark
+    } else if read.is_repeat && settings.options.path != RecordPath::Transformed {
+        Cleanup::Tombstones
+    } else {
+        // Transforms may merge tables into one topic, or change the keys.
+        Cleanup::Nothing
+    }
+}

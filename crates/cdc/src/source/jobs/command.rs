@@ -1,0 +1,242 @@
+//! Turns operators' requests and Debezium's signals into changes of the snapshot jobs.
+
+use highwater_connector::{self as connector, CONNECTOR_NAME, OperatorAction, start_over_remedy};
+
+use super::{Cursor, Ending, Job, Jobs};
+use crate::debezium::{self, Action};
+use crate::filter::Patterns;
+use crate::snapshot::{self, Request};
+use crate::source::{Name, Result, SourceSettings};
+use crate::task::request::{Arguments, cancellation, invalid};
+
+/// The tables that a signal can name.
+pub trait CapturedTables<N: Name> {
+    /// Returns the tables that can be read.
+    fn captured(&self) -> Vec<N>;
+
+    /// Returns the names by which a pattern selects a table, the most specific first.
+    fn pattern_names(&self, name: &N) -> Vec<String> {
+        vec![name.plain()]
+    }
+
+    /// Returns true if a table that is not yet known would be captured, so that a job may wait
+    /// for it.
+    fn may_appear(&self, _name: &N) -> bool {
+        false
+    }
+}
+
+#[derive(Debug)]
+struct RequestedTable<N> {
+    name: N,
+    condition: Option<String>,
+    /// The reason that the table cannot be read.
+    refusal: Option<String>,
+}
+
+#[derive(Debug)]
+enum Kind<N> {
+    Snapshot(Vec<RequestedTable<N>>),
+    /// Cancels the jobs of the tables that the patterns match, including tables that are gone.
+    Stop { patterns: Patterns, matched: Vec<N> },
+    Pause,
+    Resume,
+    Nothing,
+}
+
+/// A signal whose tables are resolved, for [`Jobs::apply`].
+#[derive(Debug)]
+pub struct Command<N> {
+    id: String,
+    /// The action, or the reason that the signal is ignored.
+    kind: Result<Kind<N>, String>,
+}
+
+impl<N: Name> Command<N> {
+    /// Reads the value of a record of the connector's own signals topic.
+    pub fn of_request(
+        value: &[u8],
+        settings: &SourceSettings,
+        tables: &impl CapturedTables<N>,
+    ) -> Self {
+        // The condition is checked below, with the database's own quoting.
+        let snapshot::Signal { id, request, .. } = snapshot::Signal::read_with(value, |_| Ok(()));
+        let kind = match request {
+            Ok(Request::Snapshot { tables: names, predicate }) => {
+                let fault = predicate.as_deref().map(settings.dialect.check_condition);
+                let fault = fault.and_then(Result::err).map(|fault| format!("the condition {fault}"));
+                let captured = tables.captured();
+                let requested = names.iter().filter_map(|name| N::parse(name)).map(|name| {
+                    let is_known = captured.contains(&name) || tables.may_appear(&name);
+                    let missing = (!is_known).then(|| format!("{name} is not captured"));
+                    let refusal = fault.clone().or(missing);
+                    RequestedTable { name, condition: predicate.clone(), refusal }
+                });
+                Ok(Kind::Snapshot(requested.collect()))
+            }
+            Ok(Request::Stop) => Ok(Kind::Stop { patterns: Patterns::default(), matched: vec![] }),
+            _ => Err("it is not a snapshot request".to_owned()),
+        };
+        Self { id, kind }
+    }
+
+    /// Resolves one of Debezium's signals.
+    pub fn of_signal(
+        debezium::Signal { id, action }: debezium::Signal,
+        settings: &SourceSettings,
+        tables: &impl CapturedTables<N>,
+    ) -> Self {
+        let kind = action.and_then(|action| match action {
+            Action::Snapshot { names, tables: patterns, conditions } => {
+                conditions
+                    .iter()
+                    .try_for_each(|(_, condition)| (settings.dialect.check_condition)(condition))
+                    .map_err(|fault| format!("a filter {fault}"))?;
+                let requested = selected(tables, &patterns, &names)?.into_iter().map(|name| {
+                    let condition = tables.pattern_names(&name).iter().find_map(|alias| {
+                        let (_, condition) = conditions.iter().find(|(of, _)| of.matches(alias))?;
+                        Some(condition.clone())
+                    });
+                    RequestedTable { name, condition, refusal: None }
+                });
+                Ok(Kind::Snapshot(requested.collect()))
+            }
+            Action::Stop(patterns) => {
+                Ok(Kind::Stop { matched: matching(tables, &patterns), patterns })
+            }
+            Action::Pause => Ok(Kind::Pause),
+            Action::Resume => Ok(Kind::Resume),
+            Action::Log(message) => {
+                tracing::info!(id, "signal: {}", message.escape_debug());
+                Ok(Kind::Nothing)
+            }
+            Action::None => Ok(Kind::Nothing),
+        });
+        Self { id, kind }
+    }
+}
+
+fn matching<N: Name>(tables: &impl CapturedTables<N>, patterns: &Patterns) -> Vec<N> {
+    let mut found = tables.captured();
+    found.retain(|name| tables.pattern_names(name).iter().any(|alias| patterns.matches(alias)));
+    found
+}
+
+/// Returns the tables that a snapshot signal selects. `written` is the text of its patterns.
+fn selected<N: Name>(
+    tables: &impl CapturedTables<N>,
+    patterns: &Patterns,
+    written: &[String],
+) -> Result<Vec<N>, String> {
+    let mut found = matching(tables, patterns);
+    let known: Vec<String> = found.iter().flat_map(|name| tables.pattern_names(name)).collect();
+    // A pattern that spells out a name may mean a table that is newer than the last catalog check.
+    let spelled = written.iter().filter(|text| !text.contains(['*', '+', '?', '|', '[', '(', '\\']));
+    found.extend(spelled.filter_map(|text| N::parse(text)).filter(|name| {
+        let plain = name.plain();
+        let is_known = known.iter().any(|alias| alias.eq_ignore_ascii_case(&plain));
+        patterns.matches(&plain) && !is_known && tables.may_appear(name)
+    }));
+    if found.is_empty() {
+        return Err(format!("no captured table matches {}", written.join(", ")));
+    }
+    Ok(found)
+}
+
+impl<N: Name, C: Cursor> Jobs<N, C> {
+    /// Applies a signal. A job that is being read may be replaced or cancelled.
+    pub fn apply(&mut self, Command { id, kind }: Command<N>) {
+        match kind {
+            Ok(Kind::Snapshot(tables)) => self.request(&id, tables),
+            Ok(Kind::Stop { patterns, matched }) => {
+                let is_named = |name: &&N| {
+                    patterns.is_empty() || matched.contains(name) || patterns.matches(&name.plain())
+                };
+                let names: Vec<N> =
+                    self.waiting().map(|(name, _)| name).filter(is_named).cloned().collect();
+                names.iter().for_each(|name| self.cancel(name));
+                let names = names.iter().map(N::plain).collect::<Vec<_>>().join(",");
+                self.notify(Some(&id), "ABORTED", &[("data_collections", &names)]);
+            }
+            Ok(kind @ (Kind::Pause | Kind::Resume)) => {
+                self.is_paused = matches!(kind, Kind::Pause);
+                self.notify(Some(&id), if self.is_paused { "PAUSED" } else { "RESUMED" }, &[]);
+            }
+            Ok(Kind::Nothing) => {}
+            Err(reason) => tracing::warn!(id, "a signal is ignored, because {reason}"),
+        }
+    }
+
+    fn request(&mut self, id: &str, tables: Vec<RequestedTable<N>>) {
+        let request = Job { request: Some(id.to_owned()), ..Job::default() };
+        for RequestedTable { name, condition, refusal } in tables {
+            let cursor = C::requested(condition.as_deref());
+            let job = Job { condition, cursor, ..request.clone() };
+            let Some(refusal) = refusal else {
+                tracing::info!(request = id, "a snapshot of {name} was requested");
+                self.queue(&name, job);
+                continue;
+            };
+            tracing::warn!(request = id, "the snapshot of {name} failed: {refusal}");
+            // The outcome keeps a waiting client from taking an earlier job's for its own.
+            self.change_table(&name, |table| {
+                table.jobs.push_front(job);
+                table.end(0, Ending::Failed, Some(refusal))
+            });
+        }
+        let tables = self.collections(&request);
+        if !tables.is_empty() {
+            self.notify(Some(id), "STARTED", &[("data_collections", &tables)]);
+        }
+    }
+}
+
+/// The result of [`plan_action`].
+#[derive(Debug)]
+pub enum Plan {
+    /// The action's outcome, or `None` if the action is unknown.
+    Done(Option<connector::Outcome>),
+    /// The source must resolve the tables, and pass them to [`Arguments::outcome`].
+    Snapshot(Arguments),
+}
+
+/// Plans the operator actions `snapshot` and `snapshot-cancel`. `has_state` says whether the stored
+/// offset refers to the state topic.
+///
+/// # Errors
+/// When the request is invalid, or the task would not read it.
+pub fn plan_action(
+    settings: &SourceSettings,
+    action: &OperatorAction,
+    has_state: bool,
+) -> Result<Plan> {
+    let plan = match action.name.as_str() {
+        "snapshot" => Plan::Snapshot(Arguments::read(action, settings.dialect.check_condition)?),
+        "snapshot-cancel" => Plan::Done(Some(cancellation(&settings.scope))),
+        _ => return Ok(Plan::Done(None)),
+    };
+    if !settings.snapshot.streams() {
+        let what = "with snapshot.mode=initial_only the tables are read only once";
+        return Err(invalid(what, start_over_remedy("start over with a new snapshot")));
+    }
+    // A first start skips older signals.
+    if !has_state {
+        let remedy = format!(
+            "retry when highwater connector show {CONNECTOR_NAME} reports that the connector is running"
+        );
+        return Err(invalid("the connector has not stored the state of its tables yet", remedy));
+    }
+    Ok(plan)
+}
+
+/// Checks that consumers can merge the requested rows of a table with those that they have.
+///
+/// # Errors
+/// When the request has a condition and the table has no key.
+pub fn check_partial_read(arguments: &Arguments, name: &impl Name, has_key: bool) -> Result<()> {
+    if has_key || arguments.condition.is_none() {
+        return Ok(());
+    }
+    let what = format!("{name} has no key, so consumers would get the rows twice");
+    Err(invalid(what, "request the whole table, without a condition"))
+}

@@ -1,0 +1,175 @@
+//! A snapshot job and its outcome. Their JSON is a stored format: fields may only be added.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of jobs that wait for one table. One more replaces them with a snapshot of
+/// the whole table.
+const WAITING_JOBS: usize = 64;
+
+/// The part of a job that only its source understands, such as the last key that was read. Its
+/// fields are stored among those of the job.
+pub trait Cursor: Clone + Default + PartialEq + Debug {
+    /// Returns true if the job may have written records.
+    fn has_begun(&self) -> bool;
+
+    /// Returns the cursor of a requested job with this condition.
+    fn requested(_condition: Option<&str>) -> Self {
+        Self::default()
+    }
+
+    /// Returns false if the job reads only part of the table even without a condition.
+    fn covers_table(&self) -> bool {
+        true
+    }
+
+    /// Keeps the facts that outlast a job which this one replaces.
+    fn inherit(&mut self, _replaced: &Job<Self>) {}
+}
+
+/// A snapshot of one table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Job<C> {
+    /// Whether this is the table's first snapshot, which cannot be paused or cancelled.
+    #[serde(default)]
+    pub is_first: bool,
+    /// The id of the request or signal that asked for the job.
+    pub request: Option<String>,
+    /// The reason that the connector started the job without a request.
+    pub reason: Option<String>,
+    /// The SQL condition that rows must meet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// The number of rows delivered so far.
+    #[serde(default)]
+    pub rows: u64,
+    /// The source's progress.
+    #[serde(flatten)]
+    pub cursor: C,
+}
+
+impl<C: Cursor> Job<C> {
+    /// Returns true if the job replaces everything that consumers have of the table.
+    pub fn replaces(&self) -> bool {
+        self.condition.is_none() && self.cursor.covers_table()
+    }
+
+    /// Returns true if only an operator asked for the job. Its failure does not stop the task.
+    pub const fn is_optional(&self) -> bool {
+        self.request.is_some() && self.reason.is_none()
+    }
+
+    /// Returns the reason that consumers' copies are wrong if the job ends now.
+    fn unfinished(&self) -> Option<String> {
+        (self.cursor.has_begun() && self.replaces())
+            .then(|| "its snapshot is incomplete".to_owned())
+    }
+}
+
+/// The way in which a table's last job ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    /// All rows were delivered.
+    #[default]
+    Completed,
+    /// An operator stopped the job.
+    Cancelled,
+    /// The table could not be read.
+    Failed,
+    /// The table changed without row events, and no job was started.
+    Stale,
+}
+
+/// The result of a table's last job, or the reason that the table needs one.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outcome {
+    /// The way in which the job ended.
+    pub state: Ending,
+    /// The number of rows that the job delivered.
+    pub rows: u64,
+    /// The id of the job's request.
+    pub request: Option<String>,
+    /// The cause of the failure, the job or the staleness.
+    pub reason: Option<String>,
+    /// The reason that consumers' copies still differ from the table after the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stale: Option<String>,
+}
+
+impl Outcome {
+    /// Returns the reason that consumers' copies differ from the table, if they do.
+    pub fn stale_reason(&self) -> Option<&String> {
+        self.stale.as_ref().or(self.reason.as_ref().filter(|_| self.state == Ending::Stale))
+    }
+}
+
+/// The snapshots of one table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TableJobs<C> {
+    /// The jobs in the order in which they run.
+    pub jobs: VecDeque<Job<C>>,
+    /// The outcome of the last job.
+    pub last: Option<Outcome>,
+}
+
+impl<C: Cursor> TableJobs<C> {
+    /// Adds a job; see [`Jobs::queue`](super::Jobs::queue).
+    pub fn queue(&mut self, mut job: Job<C>) {
+        if job.is_first {
+            self.jobs.retain(|waiting| !waiting.is_first);
+            return self.jobs.push_front(job);
+        }
+        let covers = |waiting: &Job<C>| {
+            let is_same = waiting.condition == job.condition && waiting.cursor == job.cursor;
+            !waiting.cursor.has_begun()
+                && (waiting.is_first && waiting.replaces() || is_same && waiting.reason.is_some())
+        };
+        if job.request.is_none() && self.jobs.iter().any(covers) {
+            return;
+        }
+        if self.jobs.len() >= WAITING_JOBS {
+            (job.condition, job.cursor) = (None, C::requested(None));
+        }
+        if job.replaces() {
+            let kept = usize::from(self.jobs.front().is_some_and(|front| front.is_first));
+            for replaced in self.jobs.split_off(kept) {
+                // Consumers may have emptied the table, and the new job may still be cancelled.
+                if let Some(reason) = replaced.unfinished() {
+                    self.last.get_or_insert_default().stale = Some(reason);
+                }
+                job.cursor.inherit(&replaced);
+                job.reason = job.reason.or(replaced.reason);
+                job.request = job.request.or(replaced.request);
+            }
+        }
+        self.jobs.push_back(job);
+    }
+
+    /// Removes the job at `index`, records its outcome, and returns it.
+    pub(super) fn end(
+        &mut self,
+        index: usize,
+        state: Ending,
+        failure: Option<String>,
+    ) -> Option<Job<C>> {
+        let job = self.jobs.remove(index)?;
+        let was_stale = self.last.as_ref().and_then(Outcome::stale_reason).cloned();
+        let stale = match state {
+            Ending::Completed => was_stale.filter(|_| !job.replaces()),
+            _ => job.unfinished().or_else(|| job.reason.clone()).or(was_stale),
+        };
+        let reason = failure.or_else(|| job.reason.clone());
+        let request = job.request.clone();
+        self.last = Some(Outcome { state, rows: job.rows, request, reason, stale });
+        Some(job)
+    }
+
+    /// Returns the reason that consumers' copies are wrong, unless a waiting job repairs them.
+    pub fn stale_reason(&self) -> Option<&String> {
+        self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::replaces))
+    }
+}

@@ -1,0 +1,262 @@
+//! The queue of snapshot jobs.
+
+mod command;
+mod job;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::StaleTable;
+
+use super::{Name, SourceSettings};
+use crate::SnapshotMark;
+use crate::debezium::side::Notification;
+pub use command::{CapturedTables, Command, Plan, check_partial_read, plan_action};
+pub use job::{Cursor, Ending, Job, Outcome, TableJobs};
+pub use report::{TableReport, pending_requests, snapshot_report};
+
+/// The place of a table in the queue. A table whose job has begun comes first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Place<N> {
+    is_waiting: bool,
+    name: N,
+}
+
+/// The snapshot jobs of all tables. `C` is the source's own progress within a job.
+///
+/// The owner stores the tables that [`Self::take_changed`] returns together with
+/// [`Self::is_paused`], and passes [`Self::take_notifications`] to the output.
+#[derive(Clone, Debug)]
+pub struct Jobs<N, C> {
+    /// Whether a signal has paused every job but the first snapshots.
+    pub is_paused: bool,
+    tables: BTreeMap<N, TableJobs<C>>,
+    queue: BTreeSet<Place<N>>,
+    stale: BTreeSet<N>,
+    changed: BTreeSet<N>,
+    /// The notifications that are not yet written. `None` if no channel is enabled.
+    notifications: Option<Vec<Notification>>,
+}
+
+impl<N: Name, C: Cursor> Jobs<N, C> {
+    /// Returns an empty queue.
+    pub fn new(settings: &SourceSettings) -> Self {
+        let options = &settings.options;
+        let notifies = options.logs_notifications || options.notification_topic.is_some();
+        Self {
+            is_paused: false,
+            tables: BTreeMap::new(),
+            queue: BTreeSet::new(),
+            stale: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            notifications: notifies.then(Vec::new),
+        }
+    }
+
+    /// Returns the snapshots of each table that has a job or an outcome.
+    pub const fn tables(&self) -> &BTreeMap<N, TableJobs<C>> {
+        &self.tables
+    }
+
+    /// Modifies the snapshots of a table.
+    pub fn change_table<T>(&mut self, name: &N, change: impl FnOnce(&mut TableJobs<C>) -> T) -> T {
+        let place = |table: &TableJobs<C>| {
+            Some(Place { is_waiting: !table.jobs.front()?.cursor.has_begun(), name: name.clone() })
+        };
+        let before = self.tables.remove(name).unwrap_or_default();
+        let mut after = before.clone();
+        let result = change(&mut after);
+        if after != before {
+            self.changed.insert(name.clone());
+            if let Some(old) = place(&before) {
+                self.queue.remove(&old);
+            }
+            self.queue.extend(place(&after));
+            self.stale.remove(name);
+            self.stale.extend(after.stale_reason().map(|_| name.clone()));
+        }
+        if !after.jobs.is_empty() || after.last.is_some() {
+            self.tables.insert(name.clone(), after);
+        }
+        result
+    }
+
+    /// Forgets the snapshots of a table, and returns them.
+    pub fn remove(&mut self, name: &N) -> TableJobs<C> {
+        self.change_table(name, std::mem::take)
+    }
+
+    /// Replaces the snapshots of a table, for example with stored ones or those of its former name.
+    pub fn set(&mut self, name: &N, snapshots: TableJobs<C>) {
+        self.change_table(name, |table| *table = snapshots);
+    }
+
+    /// Returns a table's current or next job.
+    pub fn job(&self, name: &N) -> Option<&Job<C>> {
+        self.tables.get(name)?.jobs.front()
+    }
+
+    /// Modifies a table's current or next job, if it has one.
+    pub fn change_job(&mut self, name: &N, change: impl FnOnce(&mut Job<C>)) {
+        self.change_table(name, |table| table.jobs.front_mut().map(change));
+    }
+
+    /// Returns each table that has a job, with that job. Jobs that have begun come first.
+    pub fn waiting(&self) -> impl Iterator<Item = (&N, &Job<C>)> + Clone {
+        self.queue.iter().filter_map(|place| Some((&place.name, self.job(&place.name)?)))
+    }
+
+    /// Returns those of [`Self::waiting`] that are not paused.
+    pub fn runnable(&self) -> impl Iterator<Item = (&N, &Job<C>)> + Clone {
+        self.waiting().filter(|(_, job)| job.is_first || !self.is_paused)
+    }
+
+    /// Returns the number of tables that have a job.
+    pub fn waiting_count(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Returns true if no table has a job.
+    pub fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Adds a job for a table.
+    ///
+    /// A first snapshot goes to the front. Another job that reads the whole table replaces all jobs
+    /// but a first snapshot, including one that has begun. A job that nobody requested is dropped
+    /// if a waiting one does the same.
+    pub fn queue(&mut self, name: &N, job: Job<C>) {
+        self.change_table(name, |table| table.queue(job));
+    }
+
+    /// Ends a table's current job. `failure` is the cause of [`Ending::Failed`]. A job that does not
+    /// complete leaves the table stale if it had begun to replace it, or was meant to repair it.
+    pub fn end(&mut self, name: &N, ending: Ending, failure: Option<String>) {
+        let tables = self.job(name).map(|job| self.collections(job)).unwrap_or_default();
+        let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
+            return;
+        };
+        let (result, status) = match ending {
+            Ending::Completed if job.rows == 0 && !job.is_first => ("is complete", "EMPTY"),
+            Ending::Completed => ("is complete", "SUCCEEDED"),
+            _ => ("ended without completing", "SQL_EXCEPTION"),
+        };
+        tracing::info!(rows = job.rows, "the snapshot of {name} {result}");
+        if job.request.is_some() || job.is_first {
+            let request = job.request.as_deref();
+            self.notify_scanned(request, &name.plain(), &tables, job.rows, status);
+            if self.collections(&job).is_empty() {
+                self.notify(request, "COMPLETED", &[]);
+            }
+        }
+    }
+
+    /// Cancels a table's jobs, except a first snapshot.
+    pub fn cancel(&mut self, name: &N) {
+        self.change_table(name, |table| {
+            let kept = usize::from(table.jobs.front().is_some_and(|job| job.is_first));
+            while table.end(kept, Ending::Cancelled, None).is_some() {
+                tracing::warn!("the snapshot of {name} was cancelled and is incomplete");
+            }
+        });
+    }
+
+    /// Records that consumers' copies of a table are wrong until a whole snapshot completes.
+    pub fn mark_stale(&mut self, name: &N, reason: String) {
+        let outcome = Outcome { state: Ending::Stale, reason: Some(reason), ..Outcome::default() };
+        self.change_table(name, |table| table.last = Some(outcome));
+    }
+
+    /// Returns the tables whose consumers have a wrong copy that no waiting job repairs.
+    pub fn stale_tables(&self) -> Vec<StaleTable> {
+        let stale = |name: &N| {
+            let reason = self.tables.get(name)?.stale_reason()?.clone();
+            Some(StaleTable { table: name.to_string(), reason })
+        };
+        self.stale.iter().filter_map(stale).collect()
+    }
+
+    /// Returns the role of a row of `job` within its snapshot. `row` counts from 1, and `last` is
+    /// set for the table's last row: to `Last` if no later table has rows, or else `LastOfTable`.
+    #[inline]
+    pub fn row_mark(&self, job: &Job<C>, row: u64, last: Option<SnapshotMark>) -> SnapshotMark {
+        let has_no_rows = |table: &TableJobs<C>| table.last.is_none();
+        match last {
+            _ if !job.is_first => SnapshotMark::Incremental,
+            Some(mark) => mark,
+            None if row > 1 => SnapshotMark::True,
+            None if self.tables.values().all(has_no_rows) => SnapshotMark::First,
+            None => SnapshotMark::FirstOfTable,
+        }
+    }
+
+    /// Returns true if there are tables to store or notifications to write.
+    #[inline]
+    pub fn has_changes(&self) -> bool {
+        !self.changed.is_empty() || self.notifications.as_ref().is_some_and(|all| !all.is_empty())
+    }
+
+    /// Returns the tables whose snapshots changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<N> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Returns the notifications since the last call.
+    pub fn take_notifications(&mut self) -> Vec<Notification> {
+        self.notifications.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Adds one of Debezium's notifications. `request` is `None` for the first snapshot.
+    pub fn notify(
+        &mut self,
+        request: Option<&str>,
+        kind: &'static str,
+        data: &[(&'static str, &str)],
+    ) {
+        if let Some(notifications) = &mut self.notifications {
+            let data = data.iter().map(|(name, text)| (*name, (*text).to_owned())).collect();
+            notifications.push(Notification { request: request.map(str::to_owned), kind, data });
+        }
+    }
+
+    /// Adds the notification that `table`, one of the comma-separated `tables`, was read.
+    pub fn notify_scanned(
+        &mut self,
+        request: Option<&str>,
+        table: &str,
+        tables: &str,
+        rows: u64,
+        status: &str,
+    ) {
+        let data = [
+            ("data_collections", tables),
+            ("scanned_collection", table),
+            ("total_rows_scanned", &rows.to_string()),
+            ("status", status),
+        ];
+        self.notify(request, "TABLE_SCAN_COMPLETED", &data);
+    }
+
+    /// Adds the notification that a chunk of a table was delivered, if its job was requested.
+    pub fn notify_progress(&mut self, name: &N) {
+        let Some(job) = self.job(name).filter(|job| job.request.is_some()) else { return };
+        let (request, tables) = (job.request.clone(), self.collections(job));
+        let data =
+            [("data_collections", &*tables), ("current_collection_in_progress", &name.plain())];
+        self.notify(request.as_deref(), "IN_PROGRESS", &data);
+    }
+
+    /// Lists the tables that wait for the same request as `job`, if notifications are enabled.
+    fn collections(&self, job: &Job<C>) -> String {
+        if self.notifications.is_none() {
+            return String::new();
+        }
+        let is_related =
+            |other: &Job<C>| other.request == job.request && other.is_first == job.is_first;
+        let related = self.tables.iter().filter(|(_, table)| table.jobs.iter().any(is_related));
+        related.map(|(name, _)| name.plain()).collect::<Vec<_>>().join(",")
+    }
+}

@@ -1,0 +1,85 @@
+//! The report `snapshot`, which `highwater snapshot --status` and `--wait` read.
+
+use highwater_connector::{OwnRecord, SideTopics};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{Cursor, Ending, TableJobs};
+use crate::settings::signals_topic;
+use crate::snapshot::Signal;
+use crate::source::{Name, Result, SourceSettings};
+
+/// The state of one table's snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct TableReport {
+    /// The table's name.
+    pub table: String,
+    /// `waiting`, `reading`, `completed`, `cancelled`, `failed` or `stale`.
+    pub state: &'static str,
+    /// The number of rows delivered, as text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows: Option<String>,
+    /// The cause of the job, its failure or the staleness.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The id of the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+}
+
+impl<C: Cursor> TableJobs<C> {
+    /// Reports the table's current job, or else the outcome of its last one.
+    pub fn report(&self, name: &impl Name) -> Option<TableReport> {
+        let table = name.to_string();
+        if let Some(job) = self.jobs.front() {
+            let state = if job.cursor.has_begun() { "reading" } else { "waiting" };
+            let (reason, request) = (job.reason.clone(), job.request.clone());
+            return Some(TableReport {
+                table,
+                state,
+                rows: Some(job.rows.to_string()),
+                reason,
+                request,
+            });
+        }
+        let last = self.last.as_ref()?;
+        let state = match last.state {
+            // A requested partial snapshot is reported as completed, with the table's staleness.
+            Ending::Completed if last.stale.is_none() || last.request.is_some() => "completed",
+            Ending::Completed | Ending::Stale => "stale",
+            Ending::Cancelled => "cancelled",
+            Ending::Failed => "failed",
+        };
+        let stale = last.stale.clone().filter(|_| last.state != Ending::Failed);
+        Some(TableReport {
+            table,
+            state,
+            rows: (state != "stale").then(|| last.rows.to_string()),
+            reason: stale.or_else(|| last.reason.clone()),
+            request: last.request.clone(),
+        })
+    }
+}
+
+/// Returns the ids of the requests in the signals topic from the offset `next` on.
+///
+/// # Errors
+/// When the log cannot be read.
+pub async fn pending_requests(
+    settings: &SourceSettings,
+    next: i64,
+    topics: &dyn SideTopics,
+) -> Result<Vec<String>> {
+    let mut pending = Vec::new();
+    let mut note = |record: OwnRecord| {
+        let value = record.value.filter(|_| record.offset >= next);
+        pending.extend(value.map(|value| Signal::read(&value).id));
+    };
+    topics.read(&signals_topic(&settings.scope), &mut note).await?;
+    Ok(pending)
+}
+
+/// Returns the JSON of the report.
+pub fn snapshot_report(pending: &[String], tables: impl Iterator<Item = TableReport>) -> Value {
+    json!({ "pending_requests": pending, "tables": tables.collect::<Vec<_>>() })
+}

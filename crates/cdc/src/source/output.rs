@@ -1,0 +1,441 @@
+//! Turns changes into records, and collects them for the next poll.
+
+use std::collections::HashSet;
+use std::fmt::{Debug, Display};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_connector::text::row_data;
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, Position, SchemaAndValue, SkippedRow, SourceRecord,
+    TableDescription, Type, qualified_name, schema_topic,
+};
+
+use super::{Name, Result, SourceSettings, patch_command};
+use crate::debezium::side::{self, Notification};
+use crate::decode::TABLE_HEADER;
+use crate::encode::{Encoder as _, Format};
+use crate::route::{
+    RecordFactory, Route, TopicRegistry, TopicRule, description_record, plain_record,
+};
+use crate::schema::{SchemaHistory, TableSchema};
+use crate::settings::{RECORD_LIMIT, raise_record_limit, state_topic};
+use crate::skip::RowId;
+use crate::task::now_us;
+use crate::{Cell, Change, Op, Origin, Row, SnapshotMark, SourceFields, ValueError};
+
+/// The assumed size of a record's envelope before a converter has encoded it.
+const ENVELOPE_BYTES: usize = 1_024;
+
+/// The row type of an operation that has no rows, such as a snapshot mark.
+pub type NoRow = &'static [Cell<'static>];
+
+/// The reason that a row cannot be delivered.
+#[derive(Clone, Debug)]
+pub struct RowFault {
+    /// The cause. It must not quote column values, because gap records repeat it.
+    pub cause: String,
+    /// The action that lets such a row through.
+    pub fix: String,
+}
+
+/// A row image that [`Output::change`] can measure, and identify if it cannot be delivered.
+pub trait SourceRow: Row {
+    /// Returns the approximate size of the values in bytes.
+    fn size(self) -> usize;
+
+    /// Returns the values from which the ID of an undeliverable snapshot row is computed.
+    fn values(self) -> impl Debug;
+
+    /// Explains an error of reading or encoding a cell.
+    fn fault(error: Self::Error, settings: &SourceSettings) -> RowFault;
+}
+
+impl SourceRow for &[Cell<'_>] {
+    fn size(self) -> usize {
+        let size = |cell: &Cell<'_>| match cell {
+            Cell::Text(text) => text.len(),
+            Cell::Bytes(bytes) => bytes.len(),
+            _ => 0,
+        };
+        self.iter().map(size).sum()
+    }
+
+    fn values(self) -> impl Debug {
+        self
+    }
+
+    fn fault(error: ValueError, _: &SourceSettings) -> RowFault {
+        let (ValueError::Unrepresentable(column, _) | ValueError::SchemaMismatch(column)) = error;
+        RowFault {
+            cause: format!(
+                "the value of column {column:?} cannot be represented in the configured modes"
+            ),
+            fix: "stop capturing the column or the table".to_owned(),
+        }
+    }
+}
+
+/// The reason that [`Output::encode`] appended nothing.
+#[derive(Debug)]
+pub enum Rejected<E> {
+    /// A record has this many bytes, which exceeds the record limit.
+    TooLarge(usize),
+    /// A cell cannot be read or represented.
+    Value(E),
+}
+
+/// A row that cannot be delivered (rule R5).
+#[derive(Debug)]
+pub struct Gap {
+    /// The ID by which an operator allows the row to be skipped.
+    pub id: RowId,
+    /// The row's record key, if it can be encoded.
+    pub key: Option<Bytes>,
+    /// The error that stops the task unless the row may be skipped.
+    pub error: ConnectorError,
+    /// The cause for the gap record. It must not quote column values.
+    pub cause: String,
+    /// The value for the dead-letter topic.
+    pub dead_letter: Option<Bytes>,
+}
+
+/// The position and time that the records of one snapshot step share, and the next event index.
+#[derive(Clone, Debug)]
+pub struct Stamp {
+    /// The position, as text that sorts in log order.
+    pub point: String,
+    /// The event index of the next record.
+    pub index: u64,
+    /// The time of the step, in microseconds since 1970.
+    pub time_us: i64,
+}
+
+impl Stamp {
+    /// Starts a step at this position and the current time.
+    pub fn new(point: String) -> Self {
+        Self { point, index: 0, time_us: now_us() }
+    }
+
+    /// Returns the origin of the next record, and counts that record.
+    pub fn origin(&mut self, mark: SnapshotMark) -> Origin<'_> {
+        self.index += 1;
+        Origin {
+            position: &self.point,
+            index: self.index - 1,
+            time_us: self.time_us,
+            snapshot: Some(mark),
+            ..Origin::default()
+        }
+    }
+}
+
+/// The records of one task.
+#[derive(Debug)]
+pub struct Output {
+    /// The records that are not yet passed to the worker.
+    pub records: Vec<SourceRecord>,
+    /// The approximate size of the rows in `records`.
+    pub bytes: usize,
+    /// The skipped rows that are not yet reported to the worker.
+    pub skipped: Vec<SkippedRow>,
+    /// Whether undeliverable rows are skipped (`errors.tolerance=all`).
+    pub is_tolerant: bool,
+    /// The keys of snapshot rows that are in the log although no stored offset covers them.
+    pub delivered: HashSet<Bytes>,
+    /// All versions of the captured tables.
+    pub history: SchemaHistory,
+    /// The per-table topics.
+    pub topics: TopicRegistry,
+    /// The encoder, with the generation of this run.
+    pub factory: RecordFactory,
+    settings: SourceSettings,
+}
+
+impl Output {
+    /// Returns the output of a task that continues after the `stored` table descriptions.
+    pub fn new(
+        settings: &SourceSettings,
+        format: Format,
+        generation: Generation,
+        stored: Vec<TableDescription>,
+    ) -> Self {
+        let route = if settings.is_per_table {
+            Route::PerTable { tombstones: settings.tombstones }
+        } else {
+            Route::Trail
+        };
+        let history = SchemaHistory::new(stored);
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.remember_all(&settings.table_prefix, &history);
+        Self {
+            records: Vec::new(),
+            bytes: 0,
+            skipped: Vec::new(),
+            is_tolerant: false,
+            delivered: HashSet::new(),
+            history,
+            topics,
+            factory: RecordFactory::new(format, route, generation, &settings.options),
+            settings: settings.clone(),
+        }
+    }
+
+    /// Returns the record format of a source whose envelopes have these `source` fields.
+    pub fn format(
+        settings: &SourceSettings,
+        connector: &'static str,
+        source_fields: &'static [(&'static str, Type)],
+    ) -> Format {
+        Format {
+            connector,
+            server: settings.prefix.clone(),
+            source_fields,
+            placeholder: settings.modes.map(|_| settings.placeholder.clone()),
+            modes: settings.modes,
+        }
+    }
+
+    /// Returns the generation of this run (rule P4).
+    pub const fn generation(&self) -> Generation {
+        self.factory.generation
+    }
+
+    /// Returns the topic of a table's records.
+    ///
+    /// # Errors
+    /// When another table has that topic, or Kafka would reject its name.
+    pub fn topic(&mut self, name: &impl Name) -> Result<Arc<str>> {
+        if !self.settings.is_per_table {
+            return Ok(self.settings.prefix.as_str().into());
+        }
+        let remedy = "exclude the table from capture, rename it, or set topic.routing=trail";
+        self.topics.claim(&name.to_string(), &self.wanted_topic(name)).map_err(|error| {
+            let error = self.settings.dialect.wrong_config(error.to_string());
+            ConnectorError { remedy: remedy.to_owned(), ..error }
+        })
+    }
+
+    /// Gives a table that an earlier run delivered its topic back, before another table claims it.
+    pub fn restore_topic(&mut self, name: &impl Name) {
+        if self.settings.is_per_table && self.history.knows(&name.to_string()) {
+            self.topics.restore(&name.to_string(), &self.wanted_topic(name));
+        }
+    }
+
+    fn wanted_topic(&self, name: &impl Name) -> String {
+        format!("{}.{}", self.settings.table_prefix, name.plain())
+    }
+
+    /// Appends the records of a change; see [`RecordFactory::records`]. A row that cannot be
+    /// delivered becomes a gap if it may be skipped. `source` is displayed as the change's location
+    /// in errors.
+    ///
+    /// # Errors
+    /// When the row cannot be delivered and may not be skipped. Nothing is appended then.
+    #[inline]
+    pub fn change<R: SourceRow, S: SourceFields + Display>(
+        &mut self,
+        table: &TableSchema,
+        op: Op<'_, R>,
+        origin: Origin<'_>,
+        source: S,
+        mut position: impl FnMut(bool) -> Arc<dyn Position>,
+    ) -> Result<()> {
+        let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
+        self.bytes += match self.encode(&change, &mut position) {
+            // Connect values have no size yet.
+            Ok(0) => {
+                let (before, after) = op.images();
+                ENVELOPE_BYTES + before.map_or(0, R::size) + after.map_or(0, R::size)
+            }
+            Ok(size) => size,
+            Err(rejected) => {
+                let gap = self.explain(&change, rejected);
+                return self.gap(&change, gap, position);
+            }
+        };
+        Ok(())
+    }
+
+    /// Appends the records of a change, and returns the size of the largest. This is the first step
+    /// of [`Self::change`], for a source that words its own errors.
+    ///
+    /// # Errors
+    /// When the change cannot be delivered. Nothing is appended then.
+    #[inline]
+    pub fn encode<R: Row, S: SourceFields>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        position: impl FnMut(bool) -> Arc<dyn Position>,
+    ) -> Result<usize, Rejected<R::Error>> {
+        let from = self.records.len();
+        self.factory.records(change, position, &mut self.records).map_err(Rejected::Value)?;
+        let size =
+            |record: &SourceRecord| record.key.iter().chain(&record.value).map(Bytes::len).sum();
+        let size = self.records[from..].iter().map(size).max().unwrap_or(0);
+        if size <= self.settings.record_limit {
+            return Ok(size);
+        }
+        self.records.truncate(from);
+        Err(Rejected::TooLarge(size))
+    }
+
+    #[cold]
+    fn explain<R: SourceRow, S: Display>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        rejected: Rejected<R::Error>,
+    ) -> Gap {
+        let Change { table, origin, source, .. } = change;
+        let (code, RowFault { cause, fix }) = match rejected {
+            Rejected::Value(error) => {
+                (self.settings.dialect.value_code, R::fault(error, &self.settings))
+            }
+            Rejected::TooLarge(size) => {
+                let limit = self.settings.record_limit;
+                let cause = format!("its record has {size} bytes, and {RECORD_LIMIT} is {limit}");
+                let fix = raise_record_limit(table.topic(), size);
+                ("RECORD_TOO_LARGE", RowFault { cause, fix })
+            }
+        };
+        let (before, after) = change.op.images();
+        let (row, name) = (after.or(before), table_name(table));
+        let key = row.and_then(|row| self.key(table, row));
+        let shown =
+            key.as_deref().map_or("unknown".into(), |key| row_data(String::from_utf8_lossy(key)));
+        let place = origin.lane.map(|_| (origin.position, origin.index));
+        let id = RowId::new(place, (&name, key.as_deref()), || row.map(R::values));
+        let what =
+            format!("a row of {name} with key {shown} at {source} cannot be delivered: {cause}");
+        let remedy = format!(
+            "{fix}; or, {}; or, to skip such rows: {}",
+            id.remedy(code),
+            patch_command("errors.tolerance=all")
+        );
+        let error = ConnectorError::stop(code, ErrorKind::Data, what, remedy);
+        Gap { id, key, error, cause, dead_letter: None }
+    }
+
+    /// Skips an undeliverable change, and appends a gap record in its place on a trail.
+    ///
+    /// # Errors
+    /// The gap's error, unless errors are tolerated or an operator has listed the row.
+    #[cold]
+    pub fn gap<R: Row, S: SourceFields>(
+        &mut self,
+        change: &Change<'_, R, S>,
+        Gap { id, key, mut error, cause, dead_letter }: Gap,
+        position: impl FnMut(bool) -> Arc<dyn Position>,
+    ) -> Result<()> {
+        let note = match self.settings.options.skips.note(&id) {
+            None if !self.is_tolerant => return Err(error),
+            note => note.unwrap_or_default(),
+        };
+        error.what += &note;
+        let what = format!("a row of {} was skipped: {cause}{note}", table_name(change.table));
+        let gap = Change { op: Op::Gap { code: error.code, what: &what }, ..*change };
+        self.factory.records(&gap, position, &mut self.records).map_err(|_| error.clone())?;
+        let hw = self.records.last_mut().and_then(|record| {
+            record.key.clone_from(&key);
+            record.hw.clone()
+        });
+        // Debezium's consumers do not expect gap records.
+        self.records.pop_if(|_| self.settings.is_per_table);
+        let topic = Arc::clone(change.table.topic());
+        self.skipped.push(SkippedRow { error, topic, key, value: dead_letter, hw });
+        Ok(())
+    }
+
+    /// Appends a tombstone for a key that vanished from the table without a delete. The key and
+    /// its partition are those of a record in the table's topic.
+    ///
+    /// # Errors
+    /// When the source's fields do not fit their schema.
+    pub fn tombstone(
+        &mut self,
+        table: &TableSchema,
+        (partition, key): (i32, Bytes),
+        origin: Origin<'_>,
+        source: impl SourceFields,
+        position: &Arc<dyn Position>,
+    ) -> Result<()> {
+        let op = Op::<NoRow>::Truncate;
+        let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
+        let appended = self.factory.records(&change, |_| Arc::clone(position), &mut self.records);
+        appended.map_err(|error| self.settings.dialect.transient(error.to_string()))?;
+        if let Some(record) = self.records.last_mut() {
+            (record.partition, record.key) = (Some(partition), Some(key));
+            // The key is already converted, so the record bypasses the converters.
+            (record.value, record.values) = (None, None);
+            record.headers.push((TABLE_HEADER, table_name(table).into()));
+            // A tombstone is the second part of a delete.
+            record.hw.iter_mut().for_each(|hw| hw.part = 1);
+        }
+        Ok(())
+    }
+
+    /// Returns the record key of a row as JSON, if it can be encoded within the record limit.
+    pub fn key(&mut self, table: &TableSchema, row: impl Row) -> Option<Bytes> {
+        let key = self.factory.encoder.key(table, row, None).ok()??;
+        (key.len() < self.settings.record_limit / 2).then_some(key)
+    }
+
+    /// Returns true if the log already has this snapshot row, and removes it from
+    /// [`Self::delivered`].
+    #[inline]
+    pub fn take_delivered(&mut self, table: &TableSchema, row: impl Row) -> bool {
+        !self.delivered.is_empty()
+            && self.key(table, row).is_some_and(|key| self.delivered.remove(&key))
+    }
+
+    /// Appends the record that stores a table description (rule R4).
+    pub fn description(&mut self, description: &TableDescription, position: Arc<dyn Position>) {
+        let topic = schema_topic(&self.settings.prefix).into();
+        self.records.push(description_record(&topic, description, position));
+    }
+
+    /// Appends a record of the state topic. A value of `None` deletes the key.
+    pub fn state(&mut self, key: Bytes, value: Option<Bytes>, position: &Arc<dyn Position>) {
+        let topic = state_topic(&self.settings.scope).into();
+        let record = plain_record(&topic, key, Bytes::new(), Arc::clone(position));
+        self.records.push(SourceRecord { value, boundary: false, ..record });
+    }
+
+    /// Appends a record that is not a change, such as transaction metadata.
+    pub fn side(
+        &mut self,
+        topic: &Arc<str>,
+        key_and_value: [SchemaAndValue; 2],
+        position: Arc<dyn Position>,
+    ) {
+        self.records.push(self.factory.side(topic, key_and_value, position));
+    }
+
+    /// Appends a heartbeat, if heartbeats are on.
+    pub fn heartbeat(&mut self, position: Arc<dyn Position>) {
+        if let Some((topic, _)) = self.settings.options.heartbeat.clone() {
+            self.side(&topic, side::heartbeat(&self.settings.prefix, now_us()), position);
+        }
+    }
+
+    /// Appends or logs notifications, as the settings say.
+    pub fn notify(&mut self, notifications: Vec<Notification>, position: &Arc<dyn Position>) {
+        for notification in notifications {
+            if self.settings.options.logs_notifications {
+                let Notification { request, kind, data } = &notification;
+                tracing::info!(request, ?data, "snapshot notification {kind}");
+            }
+            if let Some(topic) = self.settings.options.notification_topic.clone() {
+                let record = notification.record(&self.settings.prefix, now_us());
+                self.side(&topic, record, Arc::clone(position));
+            }
+        }
+    }
+}
+
+/// Returns the name of a table as it is displayed. In MySQL, the database qualifies it.
+fn table_name(table: &TableSchema) -> String {
+    let [database, schema, table] = &table.names;
+    qualified_name(if schema.is_empty() { database } else { schema }, table)
+}

@@ -1,0 +1,205 @@
+//! The connector of a [`DatabaseSource`].
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Claim, Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange,
+    OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics, SourceConnector,
+    SourceOffset, SourcePartition, SourceTask, Topics, UrlForm,
+};
+use serde_json::Value;
+
+use super::task::DatabaseTask;
+use super::{DatabaseSource, State, StoredOffset};
+use crate::settings::{signals_topic, state_topic};
+use crate::source::{Plan, Result, pending_requests, plan_action, snapshot_report};
+use crate::task::journal::{Mark, StoredRecords};
+
+type Properties = BTreeMap<String, String>;
+
+/// The [`SourceConnector`] that runs the source `S`.
+pub struct DatabaseConnector<S> {
+    definition: ConfigDef,
+    source: PhantomData<fn() -> S>,
+}
+
+impl<S: DatabaseSource> Default for DatabaseConnector<S> {
+    fn default() -> Self {
+        Self { definition: S::definition(), source: PhantomData }
+    }
+}
+
+impl<S> Clone for DatabaseConnector<S> {
+    fn clone(&self) -> Self {
+        Self { definition: self.definition.clone(), source: PhantomData }
+    }
+}
+
+impl<S: DatabaseSource> fmt::Debug for DatabaseConnector<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DatabaseConnector").field(&S::CLASSES.first()).finish()
+    }
+}
+
+impl<S: DatabaseSource> DatabaseConnector<S> {
+    fn parse(offset: &SourceOffset) -> Option<S::Offset> {
+        S::Offset::parse(offset).ok()?
+    }
+
+    fn state_mark(offset: Option<&SourceOffset>) -> Option<Mark> {
+        Self::parse(offset?)?.state()
+    }
+}
+
+#[async_trait]
+impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
+    fn classes(&self) -> &'static [&'static str] {
+        S::CLASSES
+    }
+
+    fn version(&self) -> &'static str {
+        env!("CARGO_PKG_VERSION")
+    }
+
+    fn config(&self) -> &ConfigDef {
+        &self.definition
+    }
+
+    fn url_form(&self) -> Option<&'static dyn UrlForm> {
+        S::URL_FORM
+    }
+
+    fn tasks(&self, properties: &Properties, config: &Config, max: u32) -> Result<Vec<Properties>> {
+        Ok(S::tasks(properties, config, max))
+    }
+
+    fn readers(&self, properties: &Properties, config: &Config) -> Vec<Properties> {
+        S::readers(properties, config)
+    }
+
+    fn partition(&self, config: &Config) -> SourcePartition {
+        S::partition(config)
+    }
+
+    fn topics(&self, config: &Config) -> Topics {
+        S::topics(config)
+    }
+
+    fn form(&self) -> RecordForm {
+        RecordForm::Either
+    }
+
+    fn debezium_defaults(&self) -> &'static [(&'static str, &'static str)] {
+        S::DEBEZIUM_DEFAULTS
+    }
+
+    fn problems(&self, config: &Config) -> Vec<Problem> {
+        S::problems(config)
+    }
+
+    fn fingerprint(&self, config: &Config) -> String {
+        S::fingerprint(config)
+    }
+
+    fn before_open_transaction(&self, offset: &SourceOffset) -> Option<SourceOffset> {
+        S::Offset::before_open_transaction(offset)
+    }
+
+    fn explain(&self, offset: &SourceOffset) -> Vec<String> {
+        match S::Offset::parse(offset) {
+            Ok(Some(offset)) => offset.explain(),
+            Ok(None) => vec!["The connector starts over with a new snapshot.".to_owned()],
+            Err(why) => vec![format!("The connector cannot resume from this offset: {why}.")],
+        }
+    }
+
+    async fn check_offset_change(
+        &self,
+        config: &Config,
+        change: &OffsetChange,
+    ) -> Result<OffsetDecision> {
+        S::check_offset_change(S::settings(config)?, change).await
+    }
+
+    fn position_text(&self, offset: &SourceOffset) -> Option<String> {
+        Some(Self::parse(offset)?.position_text())
+    }
+
+    fn compare_offsets(&self, left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
+        Self::parse(left)?.compare(&Self::parse(right)?)
+    }
+
+    async fn plan_move(
+        &self,
+        config: &Config,
+        current: Option<&SourceOffset>,
+        target: &MoveTarget,
+    ) -> Result<MovePlan> {
+        S::plan_move(S::settings(config)?, current, target).await
+    }
+
+    async fn examine(
+        &self,
+        config: &Config,
+        offset: Option<&SourceOffset>,
+    ) -> Result<Vec<Finding>> {
+        S::examine(S::settings(config)?, offset).await
+    }
+
+    async fn report(
+        &self,
+        config: &Config,
+        name: &str,
+        offset: Option<&SourceOffset>,
+        topics: &dyn SideTopics,
+    ) -> Result<Option<Value>> {
+        if name != "snapshot" {
+            return Ok(None);
+        }
+        let settings = S::settings(config)?;
+        let (settings, mut records) = (settings.as_ref(), StoredRecords::<S::Entry>::default());
+        topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
+        // A running task deletes superseded records, so the offset may no longer find its own.
+        let newest = Self::state_mark(offset).map(|mark| Mark { sequence: u64::MAX, ..mark });
+        let (state, jobs) = State::<S>::load(settings, records, newest);
+        let next = state.header().signals.get(&signals_topic(&settings.scope)).copied();
+        let pending = pending_requests(settings, next.unwrap_or(i64::MAX), topics).await?;
+        let tables = jobs.tables().iter().filter_map(|(name, table)| table.report(name));
+        Ok(Some(snapshot_report(&pending, tables)))
+    }
+
+    async fn order(&self, config: &Config, action: &OperatorAction) -> Result<Option<Outcome>> {
+        let settings = S::settings(config)?;
+        let scope = settings.as_ref().scope.clone();
+        let has_state = Self::state_mark(action.offset.as_ref()).is_some();
+        let arguments = match plan_action(settings.as_ref(), action, has_state)? {
+            Plan::Done(outcome) => return Ok(outcome),
+            Plan::Snapshot(arguments) => arguments,
+        };
+        let tables = S::resolve_request(settings, &arguments).await?;
+        let mut tables: Vec<String> = tables.iter().map(ToString::to_string).collect();
+        tables.sort();
+        tables.dedup();
+        Ok(Some(arguments.outcome(&scope, &tables)))
+    }
+
+    fn claims(&self, config: &Config) -> Vec<Claim> {
+        S::claims(config)
+    }
+
+    fn exactly_once(&self, config: &Config) -> ExactlyOnce {
+        S::exactly_once(config)
+    }
+
+    fn can_define_boundaries(&self, _config: &Config) -> bool {
+        true
+    }
+
+    fn task(&self, config: &Config) -> Result<Box<dyn SourceTask>> {
+        Ok(Box::new(DatabaseTask::<S>::new(S::settings(config)?)))
+    }
+}

@@ -1,0 +1,340 @@
+//! The part of a running source that is the same for every database.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use highwater_connector::{
+    ConnectorError, ErrorKind, Generation, LoggedRecord, Position, SourceItem, TableDescription,
+    TaskStore, start_over_remedy,
+};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::task::{Links, Message};
+use super::{DatabaseSource, State, StoredOffset as _};
+use crate::schema::TableSchema;
+use crate::settings::{signals_topic, state_topic};
+use crate::source::{Jobs, Output, Result, SourceSettings, Stamp, Status, Warnings};
+use crate::task::journal::StoredRecords;
+use crate::task::vanished::Search;
+use crate::task::{Background, Signals, topic_end};
+use crate::{SnapshotMark, SourceFields};
+
+/// The size in bytes, and the number of records, at which a batch is passed to the worker.
+const BATCH_BYTES: usize = 512 << 10;
+const BATCH_RECORDS: usize = 4_096;
+
+/// A signal topic that the task follows.
+pub(super) struct SignalTopic {
+    pub(super) name: String,
+    /// Whether it is the connector's own topic, and not Debezium's.
+    pub(super) is_own: bool,
+    pub(super) signals: Signals,
+}
+
+/// The output, state and offset of a running source, and its links to the worker.
+pub struct Context<S: DatabaseSource> {
+    /// The source's settings.
+    pub settings: Arc<S::Settings>,
+    /// The position after the newest record.
+    pub offset: S::Offset,
+    /// The records that are not yet passed to the worker.
+    pub output: Output,
+    /// The stored state of the tables.
+    pub state: State<S>,
+    /// The snapshot jobs, which are stored with the state.
+    pub jobs: Jobs<S::Name, S::Cursor>,
+    /// The warnings in the status.
+    pub warnings: Warnings,
+    /// The task's access to the log.
+    pub store: Arc<dyn TaskStore>,
+    pub(super) links: Links,
+    pub(super) signal_topics: Vec<SignalTopic>,
+    pub(super) next_tick: Instant,
+    pub(super) next_heartbeat: Instant,
+    /// The last offset between two transactions that was passed to the worker.
+    sent: S::Offset,
+}
+
+impl<S: DatabaseSource> Context<S> {
+    pub(super) fn new(
+        settings: &Arc<S::Settings>,
+        generation: Generation,
+        descriptions: Vec<TableDescription>,
+        store: Arc<dyn TaskStore>,
+        links: Links,
+    ) -> Self {
+        let shared = (**settings).as_ref();
+        let descriptions = S::own_descriptions(settings, descriptions);
+        let mut output = Output::new(shared, S::format(settings), generation, descriptions);
+        output.is_tolerant = store.tolerates_errors();
+        let (state, jobs) = State::load(shared, StoredRecords::default(), None);
+        Self {
+            settings: Arc::clone(settings),
+            offset: S::Offset::default(),
+            output,
+            state,
+            jobs,
+            warnings: Warnings::default(),
+            store,
+            links,
+            signal_topics: Vec::new(),
+            next_tick: Instant::now(),
+            next_heartbeat: Instant::now(),
+            sent: S::Offset::default(),
+        }
+    }
+
+    /// Returns the settings that every source has.
+    pub fn shared(&self) -> &SourceSettings {
+        (*self.settings).as_ref()
+    }
+
+    /// Continues at a stored offset: loads the state that it covers, and follows the signal topics.
+    ///
+    /// # Errors
+    /// When the log cannot be read, or with the dialect's `offset_code` if state is missing.
+    pub async fn resume(&mut self, offset: S::Offset) -> Result<()> {
+        let (topic, mark) = (state_topic(&self.shared().scope), offset.state());
+        (self.sent, self.offset) = (offset.clone(), offset);
+        let mut records = StoredRecords::<S::Entry>::default();
+        self.store.read_back(&topic, 0, &mut |record| records.add(&record)).await?;
+        (self.state, self.jobs) = State::load(self.shared(), records, mark);
+        if mark.is_some_and(|mark| mark.entries != self.state.mark().entries) {
+            return Err(ConnectorError::stop(
+                self.shared().dialect.offset_code,
+                ErrorKind::Position,
+                format!("topic {topic} is missing table state that the stored offset depends on"),
+                start_over_remedy("start over with a new snapshot"),
+            ));
+        }
+        self.links.shared.stored.store(self.state.mark().sequence, Ordering::Relaxed);
+        self.follow_signals().await
+    }
+
+    /// Stores a first offset at once, so that a restart cannot begin at a later point, and
+    /// continues at it. If it replaces a stored offset, a new generation begins.
+    ///
+    /// # Errors
+    /// As [`Self::resume`], and when the offset cannot be stored.
+    pub async fn begin(&mut self, offset: S::Offset, replaces_stored: bool) -> Result<()> {
+        self.offset = offset.clone();
+        if replaces_stored {
+            self.start_generation().await?;
+        } else {
+            self.store.store(&offset.offset()).await?;
+        }
+        self.resume(offset).await
+    }
+
+    /// Stores the offset under a new generation (rule P4). Only `open` may call this.
+    ///
+    /// # Errors
+    /// When the offset cannot be stored.
+    pub async fn start_generation(&mut self) -> Result<()> {
+        self.output.factory.generation = self.store.start_generation(&self.offset.offset()).await?;
+        Ok(())
+    }
+
+    /// Starts reading the signal topics. Signals that are older than the first start, or than the
+    /// setting that names their topic, are ignored.
+    async fn follow_signals(&mut self) -> Result<()> {
+        let own = signals_topic(&self.shared().scope);
+        let debezium = self.shared().options.signal_topic.clone();
+        self.signal_topics.clear();
+        for name in debezium.into_iter().chain([own.clone()]) {
+            let next = match self.state.header().signals.get(&name).copied() {
+                Some(next) => next,
+                None => {
+                    let end = topic_end(self.store.as_ref(), &name, 0).await?;
+                    self.state.header_mut().signals.insert(name.clone(), end);
+                    end
+                }
+            };
+            let signals = Signals::follow(name.clone(), Arc::clone(&self.store), next);
+            self.signal_topics.push(SignalTopic { is_own: name == own, name, signals });
+        }
+        Ok(())
+    }
+
+    /// Returns the offset as the position of a record.
+    pub fn position(&self) -> Arc<dyn Position> {
+        Arc::new(self.offset.clone())
+    }
+
+    /// Returns true if the state or the jobs changed since they were saved.
+    #[inline]
+    pub fn has_changes(&self) -> bool {
+        self.state.has_changes(&self.jobs)
+    }
+
+    /// Appends the changes of the state and the jobs. The offset covers them afterwards, so they
+    /// count from the next record on that carries it.
+    pub fn save_state(&mut self) {
+        if self.has_changes() {
+            self.save_state_at(&self.position());
+        }
+    }
+
+    /// Does the same as [`Self::save_state`], with records that carry an earlier position.
+    pub fn save_state_at(&mut self, before: &Arc<dyn Position>) {
+        if self.has_changes() {
+            let stored = self.links.shared.stored.load(Ordering::Relaxed);
+            self.state.save(&mut self.jobs, stored, &mut self.output, before);
+            self.offset.set_state(self.state.mark());
+        }
+    }
+
+    /// Gives the newest record the offset as its position, which must cover all records so far.
+    pub fn end_batch(&mut self) {
+        let is_between = !self.offset.is_inside_transaction();
+        if let Some(last) = self.output.records.last_mut() {
+            (last.position, last.boundary) = (Arc::new(self.offset.clone()), is_between);
+        }
+    }
+
+    /// Returns true if the output is large enough to be passed to the worker.
+    #[inline]
+    pub const fn is_full(&self) -> bool {
+        self.output.bytes >= BATCH_BYTES || self.output.records.len() >= BATCH_RECORDS
+    }
+
+    /// Passes all records to the worker. Between two transactions, it also passes the offset, which
+    /// must cover those records. Nothing is lost if this call is cancelled.
+    ///
+    /// # Errors
+    /// When the task was stopped.
+    pub async fn flush(&mut self) -> Result<()> {
+        if self.offset.is_inside_transaction() {
+            return self.send_first(self.output.records.len()).await;
+        }
+        // A stopping worker waits for a boundary, which state records and heartbeats are not.
+        self.end_batch();
+        let is_moved = self.sent != self.offset;
+        let idle = (is_moved && self.output.records.is_empty()).then(|| self.position());
+        self.send(self.output.records.len(), idle).await?;
+        if is_moved {
+            self.sent = self.offset.clone();
+        }
+        Ok(())
+    }
+
+    /// Passes the oldest `count` records to the worker, each with its own position.
+    ///
+    /// # Errors
+    /// When the task was stopped.
+    pub async fn send_first(&mut self, count: usize) -> Result<()> {
+        self.send(count, None).await
+    }
+
+    async fn send(&mut self, count: usize, idle: Option<Arc<dyn Position>>) -> Result<()> {
+        let Output { records, skipped, bytes, .. } = &mut self.output;
+        if count == 0 && skipped.is_empty() && idle.is_none() {
+            return Ok(());
+        }
+        let permit = self.links.messages.reserve().await;
+        let permit = permit.map_err(|_| stopped((*self.settings).as_ref()))?;
+        let items = records.drain(..count).map(SourceItem::Record).chain(idle.map(SourceItem::Idle));
+        permit.send(Message::Items { items: items.collect(), skipped: std::mem::take(skipped) });
+        *bytes = 0;
+        Ok(())
+    }
+
+    pub(super) async fn tell(&mut self, message: Message) -> Result<()> {
+        self.links.messages.send(message).await.map_err(|_| stopped(self.shared()))
+    }
+
+    /// Saves the state, and has the offset stored before any later record is written.
+    ///
+    /// # Errors
+    /// When the task was stopped.
+    pub async fn checkpoint(&mut self) -> Result<()> {
+        self.request_store().await.map(drop)
+    }
+
+    /// Does the same as [`Self::checkpoint`], and waits until the log has the offset.
+    ///
+    /// # Errors
+    /// When the task was stopped.
+    pub async fn checkpoint_and_wait(&mut self) -> Result<()> {
+        self.request_store().await?.await.map_err(|_| stopped(self.shared()))
+    }
+
+    async fn request_store(&mut self) -> Result<oneshot::Receiver<()>> {
+        self.save_state();
+        self.flush().await?;
+        let (done, stored) = oneshot::channel();
+        self.tell(Message::Store { offset: self.offset.offset(), done }).await?;
+        self.links.shared.stored.fetch_max(self.state.mark().sequence, Ordering::Relaxed);
+        Ok(stored)
+    }
+
+    /// Writes a tombstone for each key in a table's topic that its snapshot did not deliver (rule
+    /// R7). `began` is the position of the snapshot's first record, which must be of this generation.
+    ///
+    /// # Errors
+    /// When the log cannot be read, or the task was stopped.
+    pub async fn write_tombstones(
+        &mut self,
+        table: &TableSchema,
+        began: String,
+        stamp: &mut Stamp,
+        source: impl SourceFields + Send,
+    ) -> Result<()> {
+        // The search must not start before the log has all rows of the snapshot.
+        self.checkpoint_and_wait().await?;
+        let (sender, mut found) = mpsc::channel(4);
+        let search = Search::new(table, &self.output.topics, (began, self.output.generation()));
+        let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
+        let (position, dialect) = (self.position(), self.shared().dialect);
+        let ended = || Err(dialect.transient("the search for vanished keys ended early"));
+        while let Some(keys) = found.recv().await.unwrap_or_else(ended)? {
+            for key in keys {
+                let origin = stamp.origin(SnapshotMark::Incremental);
+                self.output.tombstone(table, key, origin, source, &position)?;
+            }
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the rows of an interrupted snapshot step that reached `topic`, for
+    /// [`Output::take_delivered`]. The step's records have the position `point`.
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    pub async fn load_delivered(&mut self, topic: &str, point: &str) -> Result<()> {
+        self.output.delivered.clear();
+        if !self.shared().options.has_row_keys() {
+            return Ok(());
+        }
+        let (generation, delivered) = (self.output.generation(), &mut self.output.delivered);
+        let mut take = |record: LoggedRecord| {
+            let hw = record.hw.filter(|hw| hw.generation == generation && *hw.position >= *point);
+            let Some(hw) = hw else { return ControlFlow::Break(()) };
+            // The key is copied, because it shares its memory with the values of its batch.
+            let key = record.key.filter(|_| hw.position == point);
+            delivered.extend(key.as_deref().map(Bytes::copy_from_slice));
+            ControlFlow::Continue(())
+        };
+        self.store.read_newest_first(topic, &mut take).await
+    }
+
+    /// Replaces the status sentence during a long step.
+    pub fn show_activity(&self, activity: String) {
+        self.links.shared.status.send_modify(|status| status.activity = activity);
+    }
+
+    /// Publishes a status, with the stale tables and the warnings.
+    pub(super) fn publish(&self, status: Status) {
+        let warnings = self.warnings.texts().chain(self.output.topics.warnings());
+        let status = status.with_warnings(self.jobs.stale_tables(), warnings);
+        self.links.shared.status.send_replace(status);
+    }
+}
+
+fn stopped(settings: &SourceSettings) -> ConnectorError {
+    settings.dialect.transient("the task was stopped")
+}

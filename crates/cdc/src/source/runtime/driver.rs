@@ -1,0 +1,192 @@
+//! The loop of a running source: changes, snapshot chunks, signals, heartbeats and barriers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use highwater_connector::OwnRecord;
+use tokio::time::Instant;
+
+use super::task::Message;
+use super::{Context, DatabaseSource, StoredOffset as _};
+use crate::debezium::Signal;
+use crate::source::{Command, Result, Status};
+use crate::task::topic_end;
+
+/// The interval at which signals, heartbeats and the status are checked, and the longest wait for
+/// changes.
+const TICK: Duration = Duration::from_millis(50);
+
+/// A request to deliver everything that was committed before it.
+struct Barrier<E> {
+    /// The number of the request within this run.
+    number: u64,
+    log_end: E,
+    /// The offset after the last record of each signal topic.
+    signal_ends: Vec<i64>,
+}
+
+/// Runs a source until an error, or until its only snapshot is complete.
+pub(super) async fn run<S: DatabaseSource>(mut source: S) {
+    let ended = work(&mut source).await;
+    let context = source.context();
+    let message = match ended {
+        Ok(()) => Message::Complete,
+        Err(error) => {
+            // The whole transactions before the error are delivered.
+            let last = context.output.records.iter().rposition(|record| record.boundary);
+            let _ = context.send_first(last.map_or(0, |index| index + 1)).await;
+            Message::Failed(S::amend_error(&context.settings, error))
+        }
+    };
+    let _ = context.tell(message).await;
+}
+
+async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
+    // A restart can continue a snapshot only if its job is stored.
+    source.context().checkpoint().await?;
+    let (mut wait, mut barrier, mut passed) = (Duration::ZERO, None, 0);
+    while !is_complete(source.context()) {
+        source.read_changes(wait).await?;
+        wait = TICK;
+        if !source.context().offset.is_inside_transaction()
+            && let Some(table) = source.next_job()
+            && source.read_chunk(&table).await?
+        {
+            wait = Duration::ZERO;
+        }
+        tick(source).await?;
+        advance_barrier(source, &mut barrier, &mut passed).await?;
+        source.context().flush().await?;
+    }
+    let context = source.context();
+    context.checkpoint_and_wait().await?;
+    context.publish(Status::complete());
+    Ok(())
+}
+
+/// Returns true if `snapshot.mode=initial_only` has nothing left to read.
+pub(super) fn is_complete<S: DatabaseSource>(context: &Context<S>) -> bool {
+    !context.shared().snapshot.streams() && context.jobs.is_idle()
+}
+
+/// Does the periodic work if it is due: signals, a checkpoint of changed state, the heartbeat and
+/// the status. A source calls this during a long step, whenever its offset covers all its records.
+/// A snapshot job may be replaced or cancelled by it.
+///
+/// # Errors
+/// When the task was stopped, or the source fails.
+pub async fn tick<S: DatabaseSource>(source: &mut S) -> Result<()> {
+    let now = Instant::now();
+    if now < source.context().next_tick {
+        return Ok(());
+    }
+    source.context().next_tick = now + TICK;
+    if !source.context().offset.is_inside_transaction() {
+        take_signals(source).await?;
+    }
+    let context = source.context();
+    if context.has_changes() {
+        context.checkpoint().await?;
+    }
+    if let Some((_, interval)) = context.shared().options.heartbeat
+        && context.next_heartbeat <= now
+    {
+        context.next_heartbeat = now + interval;
+        context.output.heartbeat(context.position());
+        context.end_batch();
+    }
+    publish_status(source);
+    Ok(())
+}
+
+async fn take_signals<S: DatabaseSource>(source: &mut S) -> Result<()> {
+    let settings = Arc::clone(&source.context().settings);
+    let settings = (*settings).as_ref();
+    for index in 0..source.context().signal_topics.len() {
+        while let Ok(record) = source.context().signal_topics[index].signals.records.try_recv() {
+            let OwnRecord { offset, key, value } = record;
+            let value = value.unwrap_or_default();
+            if source.context().signal_topics[index].is_own {
+                source.before_signal().await?;
+                let command = Command::of_request(&value, settings, source);
+                source.context().jobs.apply(command);
+            } else if key.as_deref() == Some(settings.prefix.as_bytes()) {
+                // Connectors may share Debezium's topic, so the key names the recipient.
+                source.before_signal().await?;
+                source.take_signal(Signal::of_record(&value));
+            }
+            let context = source.context();
+            let topic = context.signal_topics[index].name.clone();
+            context.state.header_mut().signals.insert(topic, offset + 1);
+        }
+    }
+    Ok(())
+}
+
+/// Publishes the source's status, with the progress of snapshots and the warnings.
+pub fn publish_status<S: DatabaseSource>(source: &mut S) {
+    let mut status = source.status();
+    let first_waiting = source.context().jobs.waiting().next().map(|(name, _)| name.clone());
+    if let Some(table) = source.next_job().or(first_waiting) {
+        let obstacle = source.snapshot_obstacle(&table);
+        let jobs = &source.context().jobs;
+        let (rows, is_first) = jobs.job(&table).map_or((0, false), |job| (job.rows, job.is_first));
+        let left = jobs.waiting_count().saturating_sub(1);
+        status.activity += &format!("; snapshot of {table}: {rows} rows, {left} more tables");
+        status.activity.extend(obstacle.map(|obstacle| format!(", {obstacle}")));
+        status.activity.extend((jobs.is_paused && !is_first).then_some(", paused by a signal"));
+        status
+            .facts
+            .extend([("snapshot_table", table.to_string()), ("snapshot_rows", rows.to_string())]);
+    }
+    source.context().publish(status);
+}
+
+/// Opens the newest requested barrier, and tells the task once it is passed. `passed` is the number
+/// of the last barrier that was.
+async fn advance_barrier<S: DatabaseSource>(
+    source: &mut S,
+    open: &mut Option<Barrier<S::LogEnd>>,
+    passed: &mut u64,
+) -> Result<()> {
+    let number = source.context().links.shared.barriers.load(Ordering::Acquire);
+    if number == *passed || !source.context().shared().snapshot.streams() {
+        return Ok(());
+    }
+    let barrier = match open.take().filter(|barrier| barrier.number == number) {
+        Some(barrier) => barrier,
+        None => {
+            let signal_ends = signal_ends(source.context()).await?;
+            Barrier { number, log_end: source.log_end().await?, signal_ends }
+        }
+    };
+    let context = source.context();
+    let is_quiet = context.jobs.is_idle()
+        && next_signals(context).zip(&barrier.signal_ends).all(|((_, next), end)| next >= *end);
+    // The catalog check may queue jobs.
+    if !(is_quiet && source.has_passed(&barrier.log_end).await? && source.context().jobs.is_idle())
+    {
+        *open = Some(barrier);
+        return Ok(());
+    }
+    *passed = number;
+    // The answer to the barrier lists the stale tables.
+    publish_status(source);
+    source.context().checkpoint().await?;
+    source.context().tell(Message::Passed(number)).await
+}
+
+/// Returns each signal topic with the offset of the next record to apply.
+fn next_signals<S: DatabaseSource>(context: &Context<S>) -> impl Iterator<Item = (String, i64)> {
+    let next = |topic: &String| context.state.header().signals.get(topic).copied().unwrap_or(0);
+    context.signal_topics.iter().map(move |topic| (topic.name.clone(), next(&topic.name)))
+}
+
+async fn signal_ends<S: DatabaseSource>(context: &mut Context<S>) -> Result<Vec<i64>> {
+    let (topics, mut ends) = (next_signals(context).collect::<Vec<_>>(), Vec::new());
+    for (topic, next) in topics {
+        ends.push(topic_end(context.store.as_ref(), &topic, next).await?);
+    }
+    Ok(ends)
+}

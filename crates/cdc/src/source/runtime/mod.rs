@@ -1,0 +1,14 @@
+//! The connector, task and loop that run a [`DatabaseSource`].
+
+mod connector;
+mod context;
+mod driver;
+mod state;
+mod task;
+mod traits;
+
+pub use connector::DatabaseConnector;
+pub use context::Context;
+pub use driver::{publish_status, tick};
+pub use state::{Entry, EntryId, Header, State, StateEntry};
+pub use traits::{DatabasePlugin, DatabaseSource, StoredOffset};

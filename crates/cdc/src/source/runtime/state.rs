@@ -1,0 +1,201 @@
+//! The state of a source's tables, and its entries in the state topic (rule P9).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use highwater_connector::Position;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::DatabaseSource;
+use crate::source::{Jobs, Name, Output, SourceSettings, TableJobs};
+use crate::task::journal::{self, Journal, Mark, StoredRecords};
+
+type JobsOf<S> = Jobs<<S as super::DatabasePlugin>::Name, <S as DatabaseSource>::Cursor>;
+
+/// The state that belongs to no table. `H` has the source's own fields.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Header<H> {
+    /// The offset of the next record in each signal topic.
+    #[serde(default)]
+    pub signals: BTreeMap<String, i64>,
+    /// Whether a signal has paused the snapshot jobs.
+    #[serde(default)]
+    pub is_paused: bool,
+    /// The source's own fields.
+    #[serde(flatten)]
+    pub own: H,
+}
+
+/// The identity of an entry.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum EntryId<N> {
+    /// The [`Header`].
+    Header,
+    /// The state of a table.
+    Table(N),
+    /// The snapshots of a table.
+    Snapshots(N),
+}
+
+/// The mapping between a source's state and its stored entries.
+pub trait StateEntry<S: DatabaseSource>: journal::Entry<Id = EntryId<S::Name>> {
+    /// Applies a stored entry.
+    fn restore(self, state: &mut State<S>, jobs: &mut JobsOf<S>);
+
+    /// Returns the entry that stores the present value of `id`.
+    fn current(id: EntryId<S::Name>, state: &State<S>, jobs: &JobsOf<S>) -> Self;
+
+    /// Returns the entry that holds a table's snapshots.
+    fn id_of_jobs(table: S::Name) -> EntryId<S::Name> {
+        EntryId::Snapshots(table)
+    }
+}
+
+/// The usual stored form, given the source's name, table state, cursor and header types. A value
+/// of `None` removes the entry.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Entry<N, T, C, H> {
+    /// The state that belongs to no table.
+    Header(Header<H>),
+    /// The state of a table.
+    Table(N, Option<T>),
+    /// The snapshots of a table.
+    Snapshots(N, Option<TableJobs<C>>),
+}
+
+impl<N: Name, T, C, H> journal::Entry for Entry<N, T, C, H>
+where
+    Self: Serialize + DeserializeOwned,
+{
+    type Id = EntryId<N>;
+
+    fn id(&self) -> (Self::Id, bool) {
+        match self {
+            Self::Header(_) => (EntryId::Header, true),
+            Self::Table(name, state) => (EntryId::Table(name.clone()), state.is_some()),
+            Self::Snapshots(name, jobs) => (EntryId::Snapshots(name.clone()), jobs.is_some()),
+        }
+    }
+}
+
+impl<S: DatabaseSource> StateEntry<S> for Entry<S::Name, S::TableState, S::Cursor, S::Header>
+where
+    Self: Serialize + DeserializeOwned,
+{
+    fn restore(self, state: &mut State<S>, jobs: &mut JobsOf<S>) {
+        match self {
+            Self::Header(header) => *state.header_mut() = header,
+            Self::Table(name, table) => state.set_table(&name, table),
+            Self::Snapshots(name, snapshots) => jobs.set(&name, snapshots.unwrap_or_default()),
+        }
+    }
+
+    fn current(id: EntryId<S::Name>, state: &State<S>, jobs: &JobsOf<S>) -> Self {
+        match id {
+            EntryId::Header => Self::Header(state.header.clone()),
+            EntryId::Table(name) => Self::Table(name.clone(), state.tables.get(&name).cloned()),
+            EntryId::Snapshots(name) => {
+                Self::Snapshots(name.clone(), jobs.tables().get(&name).cloned())
+            }
+        }
+    }
+}
+
+/// The state of all tables. A change takes effect in memory at once, and is durable when a stored
+/// offset covers the records of [`Context::save_state`](super::Context::save_state).
+pub struct State<S: DatabaseSource> {
+    header: Header<S::Header>,
+    tables: BTreeMap<S::Name, S::TableState>,
+    changed: BTreeSet<EntryId<S::Name>>,
+    journal: Journal<EntryId<S::Name>>,
+}
+
+impl<S: DatabaseSource> State<S> {
+    /// Loads the state and the jobs from the entries that `mark` covers.
+    pub fn load(
+        settings: &SourceSettings,
+        records: StoredRecords<S::Entry>,
+        mark: Option<Mark>,
+    ) -> (Self, JobsOf<S>) {
+        let (journal, entries) = Journal::open(records, mark);
+        let mut jobs = Jobs::new(settings);
+        let mut state = Self {
+            header: Header::default(),
+            tables: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            journal,
+        };
+        entries.into_iter().for_each(|entry| entry.restore(&mut state, &mut jobs));
+        jobs.is_paused = state.header.is_paused;
+        jobs.take_changed();
+        state.changed.clear();
+        (state, jobs)
+    }
+
+    /// Returns the mark that covers all records so far.
+    pub fn mark(&self) -> Mark {
+        self.journal.mark()
+    }
+
+    /// Returns the state that belongs to no table.
+    pub const fn header(&self) -> &Header<S::Header> {
+        &self.header
+    }
+
+    /// Returns the header for a change.
+    pub fn header_mut(&mut self) -> &mut Header<S::Header> {
+        self.changed.insert(EntryId::Header);
+        &mut self.header
+    }
+
+    /// Returns the state of each table.
+    pub const fn tables(&self) -> &BTreeMap<S::Name, S::TableState> {
+        &self.tables
+    }
+
+    /// Sets or removes the state of a table.
+    pub fn set_table(&mut self, name: &S::Name, table: Option<S::TableState>) {
+        if self.tables.get(name) != table.as_ref() {
+            self.changed.insert(EntryId::Table(name.clone()));
+            match table {
+                Some(table) => self.tables.insert(name.clone(), table),
+                None => self.tables.remove(name),
+            };
+        }
+    }
+
+    /// Modifies the state of a table, if it has one.
+    pub fn change_table(&mut self, name: &S::Name, change: impl FnOnce(&mut S::TableState)) {
+        let mut table = self.tables.get(name).cloned();
+        table.as_mut().map(change);
+        self.set_table(name, table);
+    }
+
+    #[inline]
+    pub(super) fn has_changes(&self, jobs: &JobsOf<S>) -> bool {
+        !self.changed.is_empty() || jobs.has_changes() || jobs.is_paused != self.header.is_paused
+    }
+
+    /// Appends the records of all changes. `stored` is the sequence number in the stored offset.
+    pub(super) fn save(
+        &mut self,
+        jobs: &mut JobsOf<S>,
+        stored: u64,
+        output: &mut Output,
+        position: &Arc<dyn Position>,
+    ) {
+        if jobs.is_paused != self.header.is_paused {
+            self.header_mut().is_paused = jobs.is_paused;
+        }
+        self.changed.extend(jobs.take_changed().into_iter().map(S::Entry::id_of_jobs));
+        output.notify(jobs.take_notifications(), position);
+        self.journal.take_obsolete(stored).for_each(|key| output.state(key, None, position));
+        for id in std::mem::take(&mut self.changed) {
+            let entry = S::Entry::current(id, self, jobs);
+            let (key, value) = self.journal.append(entry, output.generation());
+            output.state(key, Some(value), position);
+        }
+    }
+}

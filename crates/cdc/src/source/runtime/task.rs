@@ -1,0 +1,169 @@
+//! The task: runs a source in the background, and passes on what it produces.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    ConnectorError, Fact, Position, SkippedRow, SourceItem, SourceOffset, SourceTask, StaleTable,
+    Start, TaskStore,
+};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::{Context, DatabaseSource, StoredOffset, driver};
+use crate::source::{Result, SourceSettings, Status};
+use crate::task::Background;
+
+/// The maximum duration of one poll. The connector contract allows 200 ms.
+const POLL: Duration = Duration::from_millis(150);
+
+/// A message from the loop to the task. Messages keep their order.
+pub(super) enum Message {
+    Items { items: Vec<SourceItem>, skipped: Vec<SkippedRow> },
+    /// An offset that must be stored before later items are written.
+    Store { offset: SourceOffset, done: oneshot::Sender<()> },
+    /// The barrier with this number is passed.
+    Passed(u64),
+    /// The only snapshot is complete, and no message follows.
+    Complete,
+    Failed(ConnectorError),
+}
+
+/// The values that both the task and the loop use.
+pub(super) struct Shared {
+    pub(super) status: watch::Sender<Status>,
+    /// The state topic's sequence number in the stored offset.
+    pub(super) stored: AtomicU64,
+    /// The number of barriers that were requested.
+    pub(super) barriers: AtomicU64,
+}
+
+/// The loop's links to its task.
+pub(super) struct Links {
+    pub(super) messages: mpsc::Sender<Message>,
+    pub(super) shared: Arc<Shared>,
+}
+
+enum Phase {
+    /// Not started, or stopped.
+    Closed,
+    Running { messages: mpsc::Receiver<Message>, store: Arc<dyn TaskStore>, _work: Background<()> },
+    Complete,
+}
+
+/// One run of a [`DatabaseSource`].
+pub(super) struct DatabaseTask<S: DatabaseSource> {
+    settings: Arc<S::Settings>,
+    shared: Arc<Shared>,
+    phase: Phase,
+    /// The number of the last barrier that was passed.
+    passed: u64,
+}
+
+impl<S: DatabaseSource> DatabaseTask<S> {
+    pub(super) fn new(settings: S::Settings) -> Self {
+        let shared = Shared {
+            status: watch::Sender::new(Status::new("not reading", Vec::new())),
+            stored: AtomicU64::new(0),
+            barriers: AtomicU64::new(0),
+        };
+        Self { settings: Arc::new(settings), shared: Arc::new(shared), phase: Phase::Closed, passed: 0 }
+    }
+
+    fn source_settings(&self) -> &SourceSettings {
+        (*self.settings).as_ref()
+    }
+}
+
+#[async_trait]
+impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
+    async fn start(&mut self, start: Start, store: Arc<dyn TaskStore>) -> Result<()> {
+        let (sender, messages) = mpsc::channel(1);
+        let links = Links { messages: sender, shared: Arc::clone(&self.shared) };
+        let Start { offset, generation, tables } = start;
+        let mut context =
+            Context::<S>::new(&self.settings, generation, tables, Arc::clone(&store), links);
+        let stored = offset.filter(|offset| !offset.0.is_empty());
+        // A finished snapshot needs no connection. `open` reports an offset that is unusable.
+        if !self.source_settings().snapshot.streams()
+            && let Some(Ok(Some(offset))) = stored.as_ref().map(S::Offset::parse)
+            && offset.state().is_some()
+            && context.resume(offset).await.is_ok()
+            && driver::is_complete(&context)
+        {
+            context.publish(Status::complete());
+            self.phase = Phase::Complete;
+            return Ok(());
+        }
+        let opened = S::open(context, stored).await;
+        let mut source = opened.map_err(|error| self.source_settings().advised(error))?;
+        driver::publish_status(&mut source);
+        self.phase = Phase::Running { messages, store, _work: Background::spawn(driver::run(source)) };
+        Ok(())
+    }
+
+    async fn poll(&mut self) -> Result<Vec<SourceItem>> {
+        let Phase::Running { messages, store, .. } = &mut self.phase else {
+            tokio::time::sleep(POLL).await;
+            return Ok(Vec::new());
+        };
+        match tokio::time::timeout(POLL, messages.recv()).await {
+            Ok(Some(Message::Items { items, skipped })) => {
+                for row in skipped {
+                    store.skip(row).await?;
+                }
+                return Ok(items);
+            }
+            // The worker has sent everything that earlier polls returned, so the offset can cover it.
+            Ok(Some(Message::Store { offset, done })) => {
+                store.store(&offset).await?;
+                let _ = done.send(());
+            }
+            Ok(Some(Message::Passed(number))) => self.passed = number,
+            Ok(Some(Message::Complete)) => self.phase = Phase::Complete,
+            Ok(Some(Message::Failed(error))) => return Err(self.source_settings().advised(error)),
+            Ok(None) => {
+                return Err(self.source_settings().dialect.transient("the reader ended unexpectedly"));
+            }
+            Err(_) => {}
+        }
+        Ok(Vec::new())
+    }
+
+    /// Notes which records of the state topic are superseded for good. The database needs no
+    /// confirmation.
+    async fn committed(&mut self, position: &dyn Position) -> Result<()> {
+        let offset = S::Offset::parse(&position.offset()).ok().flatten();
+        if let Some(mark) = offset.as_ref().and_then(StoredOffset::state) {
+            self.shared.stored.fetch_max(mark.sequence, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    async fn stop(&mut self) {
+        self.phase = Phase::Closed;
+    }
+
+    fn activity(&self) -> String {
+        self.shared.status.borrow().activity.clone()
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        self.shared.status.borrow().facts.clone()
+    }
+
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        self.shared.status.borrow().stale_tables.clone()
+    }
+
+    fn request_barrier(&mut self) -> bool {
+        self.shared.barriers.fetch_add(1, Ordering::Release);
+        true
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        let requested = self.shared.barriers.load(Ordering::Relaxed);
+        requested > 0 && (self.passed == requested || matches!(self.phase, Phase::Complete))
+    }
+}

@@ -1,0 +1,213 @@
+//! The settings that mean the same in every database source.
+
+use highwater_connector::{
+    CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, patterns,
+};
+
+use super::Result;
+use crate::debezium::Options;
+use crate::encode::ValueModes;
+use crate::filter::NameFilter;
+use crate::settings::{self, ChangeHandling, RECORD_LIMIT, Skipped};
+
+/// The constants of one kind of database that shared code needs.
+#[derive(Clone, Copy, Debug)]
+pub struct Dialect {
+    /// The error code for an invalid configuration.
+    pub config_code: &'static str,
+    /// The error code for a failure that is retried.
+    pub connection_code: &'static str,
+    /// The error code for an offset or a stored state from which the task cannot resume.
+    pub offset_code: &'static str,
+    /// The error code for a value that cannot be delivered.
+    pub value_code: &'static str,
+    /// Checks that an SQL condition cannot leave its parentheses under the database's quoting.
+    pub check_condition: fn(&str) -> Result<(), &'static str>,
+}
+
+impl Dialect {
+    /// Returns the error for an invalid configuration.
+    pub fn wrong_config(&self, what: impl Into<String>) -> ConnectorError {
+        let remedy = "fix the configuration and restart the connector";
+        ConnectorError::stop(self.config_code, ErrorKind::Configuration, what, remedy)
+    }
+
+    /// Returns the error for a problem of one key.
+    pub fn wrong_key(&self, problem: &Problem) -> ConnectorError {
+        self.wrong_config(format!("{} {}", problem.key, problem.message))
+    }
+
+    /// Returns an error that is retried.
+    pub fn transient(&self, what: impl Into<String>) -> ConnectorError {
+        ConnectorError::again(self.connection_code, ErrorKind::Source, what)
+    }
+
+    /// Reads Debezium's common keys, and checks their SQL conditions.
+    ///
+    /// # Errors
+    /// The first key that is invalid.
+    pub fn options(&self, config: &Config) -> Result<Options, Problem> {
+        let prefix = config.text("topic.prefix");
+        let options = Options::read(config, prefix, settings::is_per_table(config))?;
+        options.snapshot.conditions().try_for_each(self.check_condition).map_err(|fault| {
+            let message = format!("has a condition that {fault}");
+            Problem::new("snapshot.select.statement.overrides", message)
+        })?;
+        Ok(options)
+    }
+}
+
+/// The value of `snapshot.mode`, which decides when tables are read without a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotMode {
+    /// When a table becomes captured.
+    Initial,
+    /// Once, without reading changes afterwards.
+    InitialOnly,
+    /// As `Initial`, and when the stored position cannot be resumed.
+    WhenNeeded,
+    /// As `WhenNeeded`, and at every start.
+    Always,
+    /// Never.
+    NoData,
+}
+
+impl SnapshotMode {
+    /// Returns true if a table is read when it becomes captured.
+    pub fn reads_data(self) -> bool {
+        self != Self::NoData
+    }
+
+    /// Returns true if changes are read after the first snapshot.
+    pub fn streams(self) -> bool {
+        self != Self::InitialOnly
+    }
+
+    /// Returns true if a lost position causes a new snapshot instead of an error.
+    pub const fn may_start_over(self) -> bool {
+        matches!(self, Self::WhenNeeded | Self::Always)
+    }
+}
+
+/// The validated settings that every database source has.
+#[derive(Clone, Debug)]
+pub struct SourceSettings {
+    /// The constants of the source's database.
+    pub dialect: &'static Dialect,
+    /// The value of `topic.prefix`: the trail's name, and the server name in records.
+    pub prefix: String,
+    /// The prefix of the state and signals topics. It is `prefix` unless the source changes it.
+    pub scope: String,
+    /// The prefix of per-table topics. It is `prefix` unless the source changes it.
+    pub table_prefix: String,
+    /// Whether each table has its own topic.
+    pub is_per_table: bool,
+    /// Whether a tombstone follows a delete on a per-table topic.
+    pub tombstones: bool,
+    /// Debezium's value modes, if the configuration sets them (rule R6).
+    pub modes: Option<ValueModes>,
+    /// The settings of Debezium's common keys.
+    pub options: Options,
+    /// The operations that are not delivered.
+    pub skipped: Skipped,
+    /// The occasions on which tables are read without a request.
+    pub snapshot: SnapshotMode,
+    /// The maximum number of rows in a snapshot chunk.
+    pub chunk_rows: usize,
+    /// The value of `table.change.handling.mode`, if it is set; see [`Self::handling`].
+    pub change_handling: Option<ChangeHandling>,
+    /// Whether consumers follow table ids, so that a renamed table is not read again.
+    pub follows_ids: bool,
+    /// The placeholder for a value that the database did not send.
+    pub placeholder: String,
+    /// The size limit of a record's key and value together, in bytes.
+    pub record_limit: usize,
+}
+
+impl SourceSettings {
+    /// Reads the settings. `options` is usually the result of [`Dialect::options`].
+    ///
+    /// # Errors
+    /// When a value is invalid or conflicts with another.
+    pub fn new(config: &Config, options: Options, dialect: &'static Dialect) -> Result<Self> {
+        settings::check(config).map_err(|what| dialect.wrong_config(what))?;
+        let prefix = config.text("topic.prefix");
+        let is_per_table = settings::is_per_table(config);
+        let size = |key: &str| usize::try_from(config.int(key)).unwrap_or(usize::MAX);
+        Ok(Self {
+            dialect,
+            prefix: prefix.to_owned(),
+            scope: prefix.to_owned(),
+            table_prefix: prefix.to_owned(),
+            is_per_table,
+            tombstones: config.text("tombstones.on.delete") != "false",
+            modes: ValueModes::read(config, is_per_table)
+                .map_err(|what| dialect.wrong_config(what))?,
+            options,
+            skipped: Skipped::of(config),
+            snapshot: match config.text("snapshot.mode") {
+                "initial" => SnapshotMode::Initial,
+                "initial_only" => SnapshotMode::InitialOnly,
+                "when_needed" => SnapshotMode::WhenNeeded,
+                "always" => SnapshotMode::Always,
+                _ => SnapshotMode::NoData,
+            },
+            chunk_rows: size("incremental.snapshot.chunk.size"),
+            change_handling: match config.text("table.change.handling.mode") {
+                "snapshot" => Some(ChangeHandling::Snapshot),
+                "warn" => Some(ChangeHandling::Warn),
+                "fail" => Some(ChangeHandling::Fail),
+                _ => None,
+            },
+            follows_ids: config.flag("consumers.follow.ids") && !is_per_table,
+            placeholder: config.text("unavailable.value.placeholder").to_owned(),
+            record_limit: size(RECORD_LIMIT),
+        })
+    }
+
+    /// Returns the response to a table that changes without row events (rule R7). Unless one is
+    /// configured, it is a snapshot, or `fallback` under `no_data` and with transforms.
+    pub fn handling(&self, fallback: ChangeHandling) -> ChangeHandling {
+        // Transforms may turn rows into events, which a second snapshot would send again.
+        let reads = self.snapshot.reads_data() && self.options.path != RecordPath::Transformed;
+        self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
+    }
+
+    /// Under `no_data`, extends a remedy that advises starting over. The mode must first be set to
+    /// `initial`, or no table would be read.
+    pub fn advised(&self, error: ConnectorError) -> ConnectorError {
+        if self.snapshot.reads_data() {
+            return error;
+        }
+        let plan = format!("highwater offsets set {CONNECTOR_NAME} --to snapshot");
+        let steps = format!("{}; {plan}", patch_command("snapshot.mode=initial"));
+        ConnectorError { remedy: error.remedy.replace(&plan, &steps), ..error }
+    }
+}
+
+impl AsRef<Self> for SourceSettings {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+/// Returns the command that applies a setting, given as `key=value`.
+pub fn patch_command(setting: &str) -> String {
+    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
+}
+
+/// Reads the keys `KIND.include.list` and `KIND.exclude.list`.
+///
+/// # Errors
+/// When both are set, or a pattern is invalid.
+pub fn name_filter(config: &Config, kind: &str) -> Result<NameFilter, Problem> {
+    let [include, exclude] = ["include", "exclude"].map(|list| format!("{kind}.{list}.list"));
+    let [included, excluded] = [&include, &exclude].map(|key| patterns(config.text(key)));
+    if !included.is_empty() && !excluded.is_empty() {
+        return Err(Problem::new(&exclude, format!("cannot be combined with {include}")));
+    }
+    let key = if included.is_empty() { exclude } else { include };
+    NameFilter::new(&included, &excluded, false).map_err(|error| {
+        Problem::new(&key, format!("contains an invalid regular expression: {error}"))
+    })
+}

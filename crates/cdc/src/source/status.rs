@@ -1,0 +1,128 @@
+//! The status of a running task (rule U4), and its warnings.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use highwater_connector::text::shell_word;
+use highwater_connector::{CONNECTOR_NAME, Fact, StaleTable};
+
+/// The maximum number of warnings in a status. The log has all of them.
+const SHOWN_WARNINGS: usize = 50;
+
+/// The maximum number of stale tables among the warnings. The status also lists them separately.
+const SHOWN_STALE_TABLES: usize = 10;
+
+/// The maximum number of warnings that are kept in memory.
+const KEPT_WARNINGS: usize = 10_000;
+
+const REPEATED_ROWS: &str = "repeated rows";
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Cause {
+    kind: &'static str,
+    subject: String,
+}
+
+/// The current warnings of a task. A cause is a kind and a subject, such as a table. Its warning is
+/// logged when it is raised or its text changes, and shown until it is cleared.
+#[derive(Clone, Debug, Default)]
+pub struct Warnings(BTreeMap<Cause, String>);
+
+impl Warnings {
+    /// Raises the warning for a cause. The subject may be empty.
+    pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
+        let cause = Cause { kind, subject: subject.to_string() };
+        if self.0.get(&cause) != Some(&text) {
+            tracing::warn!("{text}");
+            if self.0.len() >= KEPT_WARNINGS {
+                self.0.pop_last();
+            }
+            self.0.insert(cause, text);
+        }
+    }
+
+    /// Clears the warning for a cause.
+    pub fn clear(&mut self, kind: &'static str, subject: impl Display) {
+        self.0.remove(&Cause { kind, subject: subject.to_string() });
+    }
+
+    /// Clears the warnings of every kind about a subject.
+    pub fn clear_subject(&mut self, subject: impl Display) {
+        let subject = subject.to_string();
+        self.0.retain(|cause, _| cause.subject != subject);
+    }
+
+    /// Replaces all warnings of a kind with the result of a new check.
+    pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
+        let texts: std::collections::BTreeSet<String> = texts.into_iter().collect();
+        self.0.retain(|cause, text| cause.kind != kind || texts.contains(text));
+        texts.into_iter().for_each(|text| self.raise(kind, text.clone(), text));
+    }
+
+    /// Raises the warning for [`TableRead::repeats_rows`](super::TableRead::repeats_rows).
+    pub fn raise_repeated_rows(&mut self, table: impl Display) {
+        let text = format!(
+            "{table} has no key and deletes are skipped, so its new snapshot repeated rows"
+        );
+        self.raise(REPEATED_ROWS, table, text);
+    }
+
+    /// Returns the current warnings.
+    pub fn texts(&self) -> impl Iterator<Item = String> {
+        self.0.values().cloned()
+    }
+}
+
+/// The activity and health of a task.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// One sentence that says whether the task makes progress.
+    pub activity: String,
+    /// The figures of the sentence.
+    pub facts: Vec<Fact>,
+    /// The tables whose consumers have a wrong copy.
+    pub stale_tables: Vec<StaleTable>,
+}
+
+impl Status {
+    /// Returns a status without warnings.
+    pub fn new(activity: impl Into<String>, facts: Vec<Fact>) -> Self {
+        Self { activity: activity.into(), facts, stale_tables: Vec::new() }
+    }
+
+    /// Returns the status after the only snapshot of `snapshot.mode=initial_only`.
+    pub fn complete() -> Self {
+        let activity = "the snapshot is complete; snapshot.mode=initial_only reads no changes";
+        Self::new(activity, Vec::new())
+    }
+
+    /// Adds the stale tables and the other warnings.
+    #[must_use]
+    pub fn with_warnings(
+        mut self,
+        stale_tables: Vec<StaleTable>,
+        others: impl Iterator<Item = String>,
+    ) -> Self {
+        let stale = stale_tables.iter().take(SHOWN_STALE_TABLES).map(stale_warning);
+        let mut warnings: Vec<String> = stale.chain(others).collect();
+        match warnings.len() {
+            0 => {}
+            1 => self.activity += "; 1 warning",
+            count => self.activity += &format!("; {count} warnings"),
+        }
+        if warnings.len() > SHOWN_WARNINGS {
+            let hidden = warnings.drain(SHOWN_WARNINGS..).count();
+            warnings.push(format!("{hidden} more warnings are in the server's log"));
+        }
+        self.facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        Self { stale_tables, ..self }
+    }
+}
+
+fn stale_warning(StaleTable { table, reason }: &StaleTable) -> String {
+    format!(
+        "{table} is stale: {reason}; consumers' copies are stale until you run: highwater snapshot \
+         {CONNECTOR_NAME} {}",
+        shell_word(table)
+    )
+}
