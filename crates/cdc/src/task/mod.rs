@@ -65,7 +65,11 @@ impl Signals {
 ///
 /// # Errors
 /// When the log cannot be read.
-pub async fn topic_end(store: &dyn TaskStore, topic: &str, from: i64) -> Result<i64, ConnectorError> {
+pub async fn topic_end(
+    store: &dyn TaskStore,
+    topic: &str,
+    from: i64,
+) -> Result<i64, ConnectorError> {
     let mut end = from;
     if store.topic_id(topic).await?.is_some() {
         store.read_back(topic, from, &mut |record| end = record.offset + 1).await?;

@@ -38,7 +38,10 @@ struct RequestedTable<N> {
 enum Kind<N> {
     Snapshot(Vec<RequestedTable<N>>),
     /// Cancels the jobs of the tables that the patterns match, including tables that are gone.
-    Stop { patterns: Patterns, matched: Vec<N> },
+    Stop {
+        patterns: Patterns,
+        matched: Vec<N>,
+    },
     Pause,
     Resume,
     Nothing,
@@ -64,7 +67,8 @@ impl<N: Name> Command<N> {
         let kind = match request {
             Ok(Request::Snapshot { tables: names, predicate }) => {
                 let fault = predicate.as_deref().map(settings.dialect.check_condition);
-                let fault = fault.and_then(Result::err).map(|fault| format!("the condition {fault}"));
+                let fault =
+                    fault.and_then(Result::err).map(|fault| format!("the condition {fault}"));
                 let captured = tables.captured();
                 let requested = names.iter().filter_map(|name| N::parse(name)).map(|name| {
                     let is_known = captured.contains(&name) || tables.may_appear(&name);
@@ -131,7 +135,8 @@ fn selected<N: Name>(
     let mut found = matching(tables, patterns);
     let known: Vec<String> = found.iter().flat_map(|name| tables.pattern_names(name)).collect();
     // A pattern that spells out a name may mean a table that is newer than the last catalog check.
-    let spelled = written.iter().filter(|text| !text.contains(['*', '+', '?', '|', '[', '(', '\\']));
+    let spelled =
+        written.iter().filter(|text| !text.contains(['*', '+', '?', '|', '[', '(', '\\']));
     found.extend(spelled.filter_map(|text| N::parse(text)).filter(|name| {
         let plain = name.plain();
         let is_known = known.iter().any(|alias| alias.eq_ignore_ascii_case(&plain));

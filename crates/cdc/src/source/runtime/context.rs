@@ -236,7 +236,8 @@ impl<S: DatabaseSource> Context<S> {
         }
         let permit = self.links.messages.reserve().await;
         let permit = permit.map_err(|_| stopped((*self.settings).as_ref()))?;
-        let items = records.drain(..count).map(SourceItem::Record).chain(idle.map(SourceItem::Idle));
+        let items =
+            records.drain(..count).map(SourceItem::Record).chain(idle.map(SourceItem::Idle));
         permit.send(Message::Items { items: items.collect(), skipped: std::mem::take(skipped) });
         *bytes = 0;
         Ok(())

@@ -57,7 +57,11 @@ async fn work<S: DatabaseSource>(source: &mut S) -> Result<()> {
         }
         tick(source).await?;
         advance_barrier(source, &mut barrier, &mut passed).await?;
-        source.context().flush().await?;
+        let context = source.context();
+        if context.has_changes() {
+            context.checkpoint().await?;
+        }
+        context.flush().await?;
     }
     let context = source.context();
     context.checkpoint_and_wait().await?;

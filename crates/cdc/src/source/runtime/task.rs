@@ -20,9 +20,15 @@ const POLL: Duration = Duration::from_millis(150);
 
 /// A message from the loop to the task. Messages keep their order.
 pub(super) enum Message {
-    Items { items: Vec<SourceItem>, skipped: Vec<SkippedRow> },
+    Items {
+        items: Vec<SourceItem>,
+        skipped: Vec<SkippedRow>,
+    },
     /// An offset that must be stored before later items are written.
-    Store { offset: SourceOffset, done: oneshot::Sender<()> },
+    Store {
+        offset: SourceOffset,
+        done: oneshot::Sender<()>,
+    },
     /// The barrier with this number is passed.
     Passed(u64),
     /// The only snapshot is complete, and no message follows.
@@ -48,7 +54,11 @@ pub(super) struct Links {
 enum Phase {
     /// Not started, or stopped.
     Closed,
-    Running { messages: mpsc::Receiver<Message>, store: Arc<dyn TaskStore>, _work: Background<()> },
+    Running {
+        messages: mpsc::Receiver<Message>,
+        store: Arc<dyn TaskStore>,
+        _work: Background<()>,
+    },
     Complete,
 }
 
@@ -68,7 +78,12 @@ impl<S: DatabaseSource> DatabaseTask<S> {
             stored: AtomicU64::new(0),
             barriers: AtomicU64::new(0),
         };
-        Self { settings: Arc::new(settings), shared: Arc::new(shared), phase: Phase::Closed, passed: 0 }
+        Self {
+            settings: Arc::new(settings),
+            shared: Arc::new(shared),
+            phase: Phase::Closed,
+            passed: 0,
+        }
     }
 
     fn source_settings(&self) -> &SourceSettings {
@@ -99,7 +114,8 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
         let opened = S::open(context, stored).await;
         let mut source = opened.map_err(|error| self.source_settings().advised(error))?;
         driver::publish_status(&mut source);
-        self.phase = Phase::Running { messages, store, _work: Background::spawn(driver::run(source)) };
+        self.phase =
+            Phase::Running { messages, store, _work: Background::spawn(driver::run(source)) };
         Ok(())
     }
 
@@ -124,7 +140,10 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             Ok(Some(Message::Complete)) => self.phase = Phase::Complete,
             Ok(Some(Message::Failed(error))) => return Err(self.source_settings().advised(error)),
             Ok(None) => {
-                return Err(self.source_settings().dialect.transient("the reader ended unexpectedly"));
+                return Err(self
+                    .source_settings()
+                    .dialect
+                    .transient("the reader ended unexpectedly"));
             }
             Err(_) => {}
         }
