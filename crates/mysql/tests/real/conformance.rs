@@ -2,13 +2,14 @@
 
 use async_trait::async_trait;
 use highwater_conformance::{
-    Change, Database, Options, Outcome, Routing, Row, Source, TableFilter,
+    Change, Database, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
 };
 use highwater_mysql::MySqlConnector;
 use highwater_testkit::mysql::{Server, Session};
 
 mod full_metadata {
     highwater_conformance::suite!(super::MySql<true>, column_filter);
+    highwater_conformance::request_suite!(super::MySql<true>);
 }
 
 mod minimal_metadata {
@@ -88,5 +89,14 @@ impl<const HAS_NAMES: bool> Database for MySql<HAS_NAMES> {
 
     async fn destroy(mut self) {
         self.0.run(&format!("DROP DATABASE {}", self.0.database));
+    }
+}
+
+#[async_trait]
+impl<const HAS_NAMES: bool> Requests for MySql<HAS_NAMES> {
+    const QUOTED_COLUMN: &'static str = "`Customer #1`";
+
+    async fn create_table_without_key(&mut self, table: &str) {
+        self.0.run(&format!("CREATE TABLE {table} (id INT)"));
     }
 }

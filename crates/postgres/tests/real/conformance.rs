@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_conformance::{
-    Change, Database, KEY, Options, Outcome, Routing, Row, Source, TableFilter,
+    Change, Database, KEY, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
 };
 use highwater_postgres::PostgresConnector;
 use highwater_testkit::PostgresServer;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-highwater_conformance::suite!(Postgres);
+highwater_conformance::suite!(Postgres, column_filter);
+highwater_conformance::request_suite!(Postgres);
 
 /// A pool of emptied databases for reuse. Creating a database costs more than running a scenario.
 static UNUSED: Mutex<Vec<Postgres>> = Mutex::new(Vec::new());
@@ -77,6 +78,7 @@ impl Database for Postgres {
             TableFilter::Include(tables) => (list(tables), String::new()),
             TableFilter::Exclude(tables) => (String::new(), list(tables)),
         };
+        let column = options.excluded_column.map(|column| format!(r"public\..*\.{column}"));
         let properties = [
             ("database.hostname", "127.0.0.1"),
             ("database.port", &PostgresServer::shared().port.to_string()),
@@ -89,7 +91,9 @@ impl Database for Postgres {
             ("table.include.list", &included),
             ("table.exclude.list", &excluded),
             ("snapshot.mode", if options.snapshot { "initial" } else { "no_data" }),
+            ("column.exclude.list", &column.unwrap_or_default()),
             ("snapshot.fetch.size", "3"),
+            ("incremental.snapshot.chunk.size", "3"),
         ];
         let properties = BTreeMap::from(properties.map(|(key, value)| (key.into(), value.into())));
         Source { connector: Box::new(PostgresConnector::new()), properties }
@@ -107,6 +111,16 @@ impl Database for Postgres {
         self.execute("DROP PUBLICATION dbz_publication").await;
         self.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
         UNUSED.lock().unwrap().push(self);
+    }
+}
+
+#[async_trait]
+impl Requests for Postgres {
+    const QUOTED_COLUMN: &'static str = r#""Customer's (Name""#;
+
+    async fn create_table_without_key(&mut self, table: &str) {
+        self.execute(&format!("CREATE TABLE {table} ({KEY} int)")).await;
+        self.execute(&format!("ALTER TABLE {table} REPLICA IDENTITY FULL")).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use highwater_conformance::{
-    Change, Database, Options, Outcome, Routing, Row, Source, TableFilter,
+    Change, Database, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
 };
 use highwater_sqlserver::SqlServerConnector;
 use tiberius::ColumnData;
@@ -10,6 +10,7 @@ use tiberius::ColumnData;
 use crate::double::TestDatabase;
 
 highwater_conformance::suite!(TestDatabase, column_filter);
+highwater_conformance::request_suite!(TestDatabase);
 
 #[async_trait]
 impl Database for TestDatabase {
@@ -75,5 +76,15 @@ impl Database for TestDatabase {
             ("max.iteration.transactions", "4"),
         ]);
         Source { connector: Box::new(SqlServerConnector::default()), properties }
+    }
+}
+
+#[async_trait]
+impl Requests for TestDatabase {
+    const QUOTED_COLUMN: &'static str = "[Customer's Name]";
+
+    async fn create_table_without_key(&mut self, table: &str) {
+        self.run(&format!("CREATE TABLE {table} (id int)")).await;
+        self.enable(table, table).await;
     }
 }

@@ -95,6 +95,10 @@ pub struct Options {
     pub tables: TableFilter,
     /// A column to leave out of every table. Only the optional scenario `column_filter` sets it.
     pub excluded_column: Option<&'static str>,
+    /// Debezium's keys, which every source spells alike. The suite adds them to the source's properties.
+    pub settings: &'static [(&'static str, &'static str)],
+    /// Whether a converter encodes the records. The suite then takes the worker's place, with plain JSON.
+    pub is_converted: bool,
 }
 
 impl Options {
@@ -157,4 +161,14 @@ pub trait Database: Send + Sized {
 
     /// Frees the database's resources on a shared server. The source has been stopped.
     async fn destroy(self) {}
+}
+
+/// A database whose source has the snapshot life cycle of `highwater_cdc::source`: requests, signals and reports.
+#[async_trait]
+pub trait Requests: Database {
+    /// A quoted column name that a condition may use. Choose one that standard SQL quoting would misread.
+    const QUOTED_COLUMN: &'static str;
+
+    /// Creates a table without a key that has the integer column [`KEY`]. No source is running yet.
+    async fn create_table_without_key(&mut self, table: &str);
 }

@@ -17,11 +17,17 @@ pub(crate) enum Op {
     Read,
     SnapshotBegin,
     SnapshotEnd,
+    /// The tombstone of a key that a second read did not find.
+    Vanished,
+    /// The `TRUNCATE` that precedes the second read of a table without a key, on its own topic.
+    SnapshotTruncate,
 }
 
 impl Op {
-    fn of(envelope: &Value) -> Self {
+    fn of(envelope: &Value, is_in_snapshot: bool) -> Self {
         match envelope["op"].as_str() {
+            Some("t") if is_in_snapshot => Self::SnapshotTruncate,
+            None if is_in_snapshot && envelope.is_null() => Self::Vanished,
             Some("c") => Self::Create,
             Some("u") => Self::Update,
             Some("d") => Self::Delete,
@@ -36,7 +42,14 @@ impl Op {
     }
 
     pub(crate) fn is_snapshot(self) -> bool {
-        matches!(self, Self::Read | Self::SnapshotBegin | Self::SnapshotEnd)
+        matches!(
+            self,
+            Self::Read
+                | Self::SnapshotBegin
+                | Self::SnapshotEnd
+                | Self::Vanished
+                | Self::SnapshotTruncate
+        )
     }
 }
 
@@ -66,7 +79,8 @@ impl Event {
             Some(OtherKey::New(other) | OtherKey::Old(other)) => key_of(&json(other)),
             None => key_of(&envelope["before"]).filter(|before| Some(*before) != key),
         };
-        let (op, after) = (Op::of(&envelope), row(&envelope["after"]));
+        let is_in_snapshot = record.hw.as_ref().is_some_and(|hw| hw.lane.is_none());
+        let (op, after) = (Op::of(&envelope, is_in_snapshot), row(&envelope["after"]));
         Self { op, table: unqualified(table), key, other_key, after }
     }
 }
@@ -77,6 +91,20 @@ pub(crate) struct Delivered {
     pub(crate) event: Event,
     pub(crate) hw: Hw,
     pub(crate) topic: String,
+    /// The envelope's `source.snapshot`, such as `last`.
+    pub(crate) mark: Option<String>,
+}
+
+impl Delivered {
+    pub(crate) fn decode(record: &SourceRecord) -> Self {
+        let envelope = record.value.as_deref().map_or(Value::Null, json);
+        Self {
+            event: Event::decode(record),
+            hw: record.hw.clone().expect("an event has an hw header"),
+            topic: record.topic.to_string(),
+            mark: envelope["source"]["snapshot"].as_str().map(str::to_owned),
+        }
+    }
 }
 
 /// Returns the last part of a table or topic name, in lower case.

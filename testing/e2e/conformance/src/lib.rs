@@ -6,6 +6,8 @@
 //! highwater_conformance::suite!(MyDatabase);
 //! ```
 //!
+//! A source that takes snapshot requests also implements [`Requests`] and invokes [`request_suite!`].
+//!
 //! Each scenario changes the database and drives the source through the public connector traits, as a worker
 //! would. It then checks everything that the source delivered:
 //!
@@ -26,11 +28,15 @@ mod fault;
 mod history;
 mod log;
 mod model;
+mod operator;
 mod pipeline;
+pub mod requests;
 pub mod scenarios;
 mod verify;
 
-pub use database::{Change, Database, KEY, Options, Outcome, Routing, Row, Source, TableFilter};
+pub use database::{
+    Change, Database, KEY, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
+};
 
 /// Defines one test per scenario for a [`Database`].
 ///
@@ -38,13 +44,15 @@ pub use database::{Change, Database, KEY, Options, Outcome, Routing, Row, Source
 #[macro_export]
 macro_rules! suite {
     ($database:ty $(, $optional:ident)* $(,)?) => {
-        $crate::suite!(@tests $database:
+        $crate::suite!(@tests scenarios, $database:
             snapshot,
             each_operation,
             key_change_on_a_trail,
             key_change_on_table_topics,
             schema_change,
             table_filters,
+            skipped_operations,
+            converted_records,
             crash_before_the_snapshot_is_stored,
             any_history_on_a_trail,
             any_history_on_table_topics,
@@ -55,12 +63,41 @@ macro_rules! suite {
             $(, $optional)*
         );
     };
-    (@tests $database:ty: $($scenario:ident),*) => {
+    (@tests $module:ident, $database:ty: $($scenario:ident),*) => {
         $(
             #[test]
             fn $scenario() {
-                $crate::scenarios::$scenario::<$database>();
+                $crate::$module::$scenario::<$database>();
             }
         )*
+    };
+}
+
+/// Defines one test per scenario of [`requests`] for a database that implements [`Requests`].
+#[macro_export]
+macro_rules! request_suite {
+    ($database:ty) => {
+        $crate::suite!(@tests requests, $database:
+            a_second_read_on_a_trail_has_marks,
+            a_second_read_writes_tombstones,
+            a_second_read_writes_tombstones_with_a_converter,
+            a_second_read_writes_tombstones_with_key_columns,
+            a_second_read_removes_nothing_if_deletes_are_skipped,
+            a_condition_selects_rows_and_removes_nothing,
+            a_condition_may_quote_names_and_values,
+            invalid_requests_are_rejected,
+            a_failed_snapshot_does_not_stop_the_task,
+            a_table_without_a_key_is_replaced_whole,
+            repeated_rows_without_a_key_cause_a_warning,
+            the_last_row_of_the_first_snapshot_is_marked,
+            the_last_row_is_marked_in_a_table_without_a_key,
+            a_cancelled_table_is_stale_until_it_is_read_whole,
+            a_snapshot_cancelled_before_it_begins_leaves_no_warning,
+            the_first_snapshot_cannot_be_cancelled,
+            the_first_snapshot_cannot_be_paused,
+            a_pause_holds_requests_across_a_restart,
+            a_whole_read_replaces_waiting_ones,
+            too_many_partial_reads_become_a_whole_read
+        );
     };
 }

@@ -1,16 +1,18 @@
 //! An in-memory stand-in for the topics and the offset that a worker keeps for a task.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, LoggedRecord, OwnRecord, Position, RecordKind, SourceItem, SourceOffset,
-    SourceRecord, TableDescription, TaskStore, Topics,
+    ConnectorError, LoggedRecord, OwnRecord, Position, RecordKind, SchemaAndValue, SideTopics,
+    SourceItem, SourceOffset, SourceRecord, TableDescription, TaskStore, Topics,
 };
+use highwater_data::{JsonConverter, JsonOptions};
 use parking_lot::Mutex;
 
-use crate::event::{Delivered, Event, Op, unqualified};
+use crate::event::{Delivered, Op, unqualified};
 
 /// The decoded content of an [`Entry`].
 pub(crate) enum Content {
@@ -35,6 +37,15 @@ pub(crate) struct Log {
     pub(crate) offset: Option<SourceOffset>,
     /// The number of entries that no crash can remove. The running task yielded all the others.
     durable: usize,
+    /// The topics that others write to the source. A crash does not affect them.
+    pub(crate) signals: BTreeMap<String, SignalTopic>,
+}
+
+#[derive(Default)]
+pub(crate) struct SignalTopic {
+    pub(crate) records: Vec<OwnRecord>,
+    /// The number of records that a task has read.
+    pub(crate) read: usize,
 }
 
 impl Log {
@@ -42,6 +53,7 @@ impl Log {
         let (content, position, record) = match item {
             SourceItem::Idle(position) => (Content::Other, position, None),
             SourceItem::Record(record) => {
+                let record = convert(record);
                 (decode(&record, topics), Arc::clone(&record.position), Some(record))
             }
             SourceItem::Values(record) => panic!("expected an encoded record, got {record:?}"),
@@ -87,6 +99,32 @@ impl Log {
         self.durable = self.entries.len();
     }
 
+    /// Removes the deletes and tombstones of a table, as if its rows had vanished without row events.
+    pub(crate) fn forget_deletes(&mut self, table: &str) {
+        for entry in &mut self.entries {
+            if let Content::Event(delivered) = &entry.content
+                && delivered.event.table == table
+                && matches!(delivered.event.op, Op::Delete | Op::Tombstone)
+            {
+                (entry.content, entry.record) = (Content::Other, None);
+            }
+        }
+    }
+
+    /// Returns the records of a side topic.
+    fn side_topic(&self, topic: &str) -> Vec<OwnRecord> {
+        if let Some(signals) = self.signals.get(topic) {
+            return signals.records.clone();
+        }
+        let records = self.entries.iter().filter_map(|entry| entry.record.as_ref());
+        let own = |(offset, record): (i64, &SourceRecord)| OwnRecord {
+            offset,
+            key: record.key.clone(),
+            value: record.value.clone(),
+        };
+        (0..).zip(records.filter(|record| &*record.topic == topic)).map(own).collect()
+    }
+
     /// Returns the events, each with its entry.
     pub(crate) fn events(&self) -> impl Iterator<Item = (&Entry, &Delivered)> {
         self.entries.iter().filter_map(|entry| match &entry.content {
@@ -104,6 +142,18 @@ impl Log {
     }
 }
 
+/// Encodes a record's Connect values as the JSON converter does without schemas.
+fn convert(mut record: SourceRecord) -> SourceRecord {
+    let Some(values) = record.values.take() else { return record };
+    let options = JsonOptions { schemas_enable: false, ..JsonOptions::default() };
+    let converter = JsonConverter::new(options).expect("valid options");
+    let encode = |part: &SchemaAndValue| {
+        let bytes = converter.from_connect(part.schema.as_ref(), &part.value);
+        bytes.expect("a value matches its schema").filter(|_| !part.value.is_null())
+    };
+    SourceRecord { key: encode(&values.key), value: encode(&values.value), ..record }
+}
+
 fn decode(record: &SourceRecord, topics: &Topics) -> Content {
     if record.kind == RecordKind::TableDescription {
         assert_eq!(Some(&*record.topic), topics.schema.as_deref(), "the topic of a description");
@@ -113,14 +163,24 @@ fn decode(record: &SourceRecord, topics: &Topics) -> Content {
     if topics.side.iter().any(|side| side.name == *record.topic) {
         return Content::Other;
     }
-    let hw = record.hw.clone().expect("an event has an hw header");
-    let (event, topic) = (Event::decode(record), record.topic.to_string());
-    Content::Event(Box::new(Delivered { event, hw, topic }))
+    Content::Event(Box::new(Delivered::decode(record)))
 }
 
 /// The log as the task sees it.
 #[derive(Default)]
 pub(crate) struct SharedLog(pub(crate) Mutex<Log>);
+
+#[async_trait]
+impl SideTopics for SharedLog {
+    async fn read(
+        &self,
+        topic: &str,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        self.0.lock().side_topic(topic).into_iter().for_each(take);
+        Ok(())
+    }
+}
 
 #[async_trait]
 impl TaskStore for SharedLog {
@@ -137,12 +197,10 @@ impl TaskStore for SharedLog {
         from: i64,
         take: &mut (dyn FnMut(OwnRecord) + Send),
     ) -> Result<(), ConnectorError> {
-        let log = self.0.lock();
-        let records = log.entries.iter().filter_map(|entry| entry.record.as_ref());
-        for (offset, record) in (0..).zip(records.filter(|record| &*record.topic == topic)) {
-            if offset >= from {
-                take(OwnRecord { offset, key: record.key.clone(), value: record.value.clone() });
-            }
+        let mut log = self.0.lock();
+        log.side_topic(topic).into_iter().filter(|record| record.offset >= from).for_each(take);
+        if let Some(signals) = log.signals.get_mut(topic) {
+            signals.read = signals.records.len();
         }
         Ok(())
     }

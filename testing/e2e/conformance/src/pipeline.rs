@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_connector::{
-    ConnectorError, Generation, Retry, SourceTask, Start, TaskStore, Topics,
+    Config, ConnectorError, Generation, RecordPath, Retry, SourceConnector, SourceTask, Start,
+    TaskStore, Topics,
 };
 use parking_lot::MutexGuard;
 
@@ -19,16 +20,16 @@ use crate::{Change, Database, KEY, Options, Outcome, Row, Source};
 pub(crate) const MARKERS: &str = "zz_markers";
 
 /// Ends a test whose source hangs. No result depends on a shorter wait.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Pipeline<D> {
-    database: D,
+    pub(crate) database: D,
     options: Options,
     pub(crate) model: Model,
     /// A fault to inject into the task.
     pub(crate) fault: Option<Fault>,
-    log: Arc<SharedLog>,
-    task: Option<Box<dyn SourceTask>>,
+    pub(crate) log: Arc<SharedLog>,
+    pub(crate) task: Option<Box<dyn SourceTask>>,
     /// The connector's topics, known from the first start on.
     topics: Option<Topics>,
     next_marker: u32,
@@ -109,9 +110,19 @@ impl<D: Database> Pipeline<D> {
         }
     }
 
-    async fn try_start(&mut self) -> Result<(), ConnectorError> {
-        let Source { connector, properties } = self.database.source(&self.options);
+    /// Returns the connector, and its configuration as a worker would complete it.
+    pub(crate) fn connector(&mut self) -> (Box<dyn SourceConnector>, Config) {
+        let Source { connector, mut properties } = self.database.source(&self.options);
+        let settings = self.options.settings.iter();
+        properties.extend(settings.map(|&(key, value)| (key.to_owned(), value.to_owned())));
         let config = connector.config().parse(&properties, &[]).expect("a valid configuration");
+        let path =
+            if self.options.is_converted { RecordPath::Converted } else { RecordPath::Direct };
+        (connector, path.applied(config))
+    }
+
+    async fn try_start(&mut self) -> Result<(), ConnectorError> {
+        let (connector, config) = self.connector();
         self.topics = Some(connector.topics(&config));
         let mut task = connector.task(&config)?;
         if let Some(fault) = self.fault {
@@ -130,8 +141,7 @@ impl<D: Database> Pipeline<D> {
     /// Polls until the snapshot and every committed change are delivered. Acknowledges only what the task waits for.
     pub(crate) async fn catch_up(&mut self) {
         while self.advance().await.is_none() {
-            let pending = self.log().pending();
-            self.acknowledge(pending).await;
+            self.acknowledge_all().await;
         }
     }
 
@@ -172,14 +182,48 @@ impl<D: Database> Pipeline<D> {
                 return arrived;
             }
             assert!(began.elapsed() < TIMEOUT, "marker {marker} is missing: {}", task.activity());
-            match task.poll().await {
-                Ok(items) => {
-                    let topics = self.topics.as_ref().expect("the task has started");
-                    items.into_iter().for_each(|item| self.log().append(item, topics));
-                }
-                Err(error) => self.recover(&error).await,
-            }
+            self.poll().await;
         }
+    }
+
+    /// Polls the task once, and appends its items to the log.
+    async fn poll(&mut self) {
+        match self.task.as_mut().expect("the task is running").poll().await {
+            Ok(items) => {
+                let topics = self.topics.as_ref().expect("the task has started");
+                items.into_iter().for_each(|item| self.log().append(item, topics));
+            }
+            Err(error) => self.recover(&error).await,
+        }
+    }
+
+    /// Polls and acknowledges until `is_done` holds. `goal` names the condition if it never does.
+    pub(crate) async fn run_until(
+        &mut self,
+        goal: &str,
+        mut is_done: impl AsyncFnMut(&mut Self) -> bool,
+    ) {
+        self.start().await;
+        let began = Instant::now();
+        while !is_done(self).await {
+            let activity = self.task.as_ref().expect("the task is running").activity();
+            assert!(began.elapsed() < TIMEOUT, "timed out waiting for {goal}: {activity}");
+            self.poll().await;
+            self.acknowledge_all().await;
+        }
+    }
+
+    /// Catches up, stores the offset and starts a new task.
+    pub(crate) async fn restart(&mut self) {
+        self.catch_up().await;
+        self.acknowledge_all().await;
+        self.task.take().expect("the task is running").stop().await;
+        self.start().await;
+    }
+
+    pub(crate) async fn acknowledge_all(&mut self) {
+        let pending = self.log().pending();
+        self.acknowledge(pending).await;
     }
 
     /// Restarts the task after an error that a worker would retry, such as a `TRUNCATE` during a snapshot.
@@ -214,6 +258,17 @@ impl<D: Database> Pipeline<D> {
         let log = self.log();
         let events = log.events().map(|(_, delivered)| delivered);
         events.filter(|delivered| delivered.event.table == table).cloned().collect()
+    }
+
+    /// Returns the operations that were delivered for one table.
+    pub(crate) fn operations(&self, table: &str) -> Vec<Op> {
+        self.delivered(table).iter().map(|delivered| delivered.event.op).collect()
+    }
+
+    /// Stops the task and destroys the database. For scenarios in which consumers differ from it on purpose.
+    pub(crate) async fn finish_unchecked(mut self) {
+        self.task.take().expect("the task is running").stop().await;
+        self.database.destroy().await;
     }
 
     /// Catches up, stops the task, destroys the database and checks everything that was delivered.

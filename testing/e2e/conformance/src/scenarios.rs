@@ -15,31 +15,31 @@ use crate::pipeline::{MARKERS, Pipeline};
 use crate::verify::Guarantee;
 use crate::{Database, Options, Routing, TableFilter, history};
 
-const ROUTINGS: [Routing; 2] = [Routing::Trail, Routing::Tables];
+pub(crate) const ROUTINGS: [Routing; 2] = [Routing::Trail, Routing::Tables];
 
 /// The histories of each of the four properties. `HW_CASES` and `HW_SCALE` change the number.
 const HISTORIES: u32 = 10;
 
 /// The runtime is never shut down, because the threads of a crashed task may still use it.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime"));
     RUNTIME.block_on(future)
 }
 
-async fn check<D: Database>(pipeline: Pipeline<D>) {
+pub(crate) async fn check<D: Database>(pipeline: Pipeline<D>) {
     pipeline.finish().await.unwrap_or_else(|violation| panic!("{violation}"));
 }
 
 /// Commits an insert, an update and a delete to each table, which must have the rows 1 and 2 and no row 100.
 async fn change_every_table<D: Database>(pipeline: &mut Pipeline<D>) {
     for table in TABLES {
-        pipeline.commit(|it| vec![it.insert(table, 100), it.update(table, 1, "label")]).await;
-        pipeline.commit(|it| vec![it.update(table, 1, "secret"), it.delete(table, 2)]).await;
+        pipeline
+            .commit(|model| vec![model.insert(table, 100), model.update(table, 1, "label")])
+            .await;
+        pipeline
+            .commit(|model| vec![model.update(table, 1, "secret"), model.delete(table, 2)])
+            .await;
     }
-}
-
-fn operations<D: Database>(pipeline: &Pipeline<D>, table: &str) -> Vec<Op> {
-    pipeline.delivered(table).iter().map(|delivered| delivered.event.op).collect()
 }
 
 /// Existing rows are delivered once, between marks on a trail. A restart after the snapshot does not repeat it.
@@ -62,7 +62,7 @@ pub fn snapshot<D: Database>() {
             expected.extend([Op::Create, Op::Update, Op::Update, Op::Delete]);
             expected.extend((routing == Routing::Tables).then_some(Op::Tombstone));
             for table in TABLES {
-                assert_eq!(operations(&pipeline, table), expected, "{table}, {routing:?}");
+                assert_eq!(pipeline.operations(table), expected, "{table}, {routing:?}");
             }
             check(pipeline).await;
         }
@@ -77,12 +77,16 @@ pub fn each_operation<D: Database>() {
             pipeline.start().await;
             pipeline.fill(3).await;
             change_every_table(&mut pipeline).await;
-            pipeline.roll_back(|it| vec![it.insert(INVOICES, 9), it.delete(CUSTOMERS, 1)]).await;
             pipeline
-                .commit(|it| vec![it.set_null(INVOICES, 3, "label"), it.insert(CUSTOMERS, 2)])
+                .roll_back(|model| vec![model.insert(INVOICES, 9), model.delete(CUSTOMERS, 1)])
+                .await;
+            pipeline
+                .commit(|model| {
+                    vec![model.set_null(INVOICES, 3, "label"), model.insert(CUSTOMERS, 2)]
+                })
                 .await;
             pipeline.truncate(CUSTOMERS).await;
-            pipeline.commit(|it| vec![it.insert(CUSTOMERS, 1)]).await;
+            pipeline.commit(|model| vec![model.insert(CUSTOMERS, 1)]).await;
             check(pipeline).await;
         }
     });
@@ -102,8 +106,8 @@ pub fn key_change_on_table_topics<D: Database>() {
 async fn key_change<D: Database>(routing: Routing, expected: &[(Op, u32)]) {
     let mut pipeline = Pipeline::<D>::new(Options { routing, ..Options::default() }).await;
     pipeline.start().await;
-    pipeline.commit(|it| vec![it.insert(CUSTOMERS, 1)]).await;
-    pipeline.commit(|it| vec![it.change_key(CUSTOMERS, 1, 2)]).await;
+    pipeline.commit(|model| vec![model.insert(CUSTOMERS, 1)]).await;
+    pipeline.commit(|model| vec![model.change_key(CUSTOMERS, 1, 2)]).await;
     pipeline.catch_up().await;
     let parts = pipeline.delivered(CUSTOMERS).split_off(1);
     let found: Vec<_> = parts.iter().map(|part| (part.event.op, part.hw.part)).collect();
@@ -120,16 +124,16 @@ pub fn schema_change<D: Database>() {
         for routing in ROUTINGS {
             let mut pipeline = Pipeline::<D>::new(Options { routing, ..Options::default() }).await;
             pipeline.start().await;
-            pipeline.commit(|it| vec![it.insert(CUSTOMERS, 1)]).await;
+            pipeline.commit(|model| vec![model.insert(CUSTOMERS, 1)]).await;
             pipeline.add_column(CUSTOMERS).await;
             pipeline
-                .commit(|it| vec![it.insert(CUSTOMERS, 2), it.update(CUSTOMERS, 1, ADDED)])
+                .commit(|model| vec![model.insert(CUSTOMERS, 2), model.update(CUSTOMERS, 1, ADDED)])
                 .await;
             pipeline.catch_up().await;
 
             let mut expected = vec![Op::Create, Op::Ddl, Op::Create, Op::Update];
             expected.retain(|op| *op != Op::Ddl || routing == Routing::Trail);
-            assert_eq!(operations(&pipeline, CUSTOMERS), expected);
+            assert_eq!(pipeline.operations(CUSTOMERS), expected);
             let descriptions = pipeline.log().descriptions();
             let columns = |version| {
                 let mut found = descriptions.iter().filter(|it| Some(it.version) == version);
@@ -165,6 +169,45 @@ pub fn table_filters<D: Database>() {
     });
 }
 
+/// `skipped.operations` leaves out exactly the operations that it lists. A skipped delete has no tombstone.
+pub fn skipped_operations<D: Database>() {
+    block_on(async {
+        let cases: [(&'static [_], &[Op]); 2] = [
+            (&[("skipped.operations", "u,d")], &[Op::Create; 4]),
+            (&[("skipped.operations", "c")], &[Op::Update, Op::Update, Op::Delete, Op::Tombstone]),
+        ];
+        for (settings, expected) in cases {
+            let options = Options { routing: Routing::Tables, settings, ..Options::default() };
+            let mut pipeline = Pipeline::<D>::new(options).await;
+            pipeline.start().await;
+            pipeline.fill(3).await;
+            change_every_table(&mut pipeline).await;
+            // Markers are inserts, so the last delivered change shows the end instead.
+            let is_done = async |pipeline: &mut Pipeline<D>| {
+                pipeline.operations(INVOICES).len() >= expected.len()
+            };
+            pipeline.run_until("the last change", is_done).await;
+            for table in TABLES {
+                assert_eq!(pipeline.operations(table), expected, "{table}, {settings:?}");
+            }
+            pipeline.finish_unchecked().await;
+        }
+    });
+}
+
+/// With a converter, the snapshot and the changes have the same content as without one.
+pub fn converted_records<D: Database>() {
+    block_on(async {
+        let routing = Routing::Tables;
+        let options = Options { routing, snapshot: true, is_converted: true, ..Options::default() };
+        let mut pipeline = Pipeline::<D>::new(options).await;
+        pipeline.fill(4).await;
+        pipeline.catch_up().await;
+        change_every_table(&mut pipeline).await;
+        check(pipeline).await;
+    });
+}
+
 /// No value of an excluded column reaches any topic. Optional: for sources that have a column filter.
 pub fn column_filter<D: Database>() {
     block_on(async {
@@ -191,7 +234,7 @@ pub fn crash_before_the_snapshot_is_stored<D: Database>() {
             Pipeline::<D>::new(Options { snapshot: true, ..Options::default() }).await;
         pipeline.fill(3).await;
         pipeline.start().await;
-        pipeline.commit(|it| vec![it.insert(INVOICES, 4), it.insert(CUSTOMERS, 4)]).await;
+        pipeline.commit(|model| vec![model.insert(INVOICES, 4), model.insert(CUSTOMERS, 4)]).await;
         pipeline.advance().await;
         let stored = pipeline.log().pending_until(|op| op == Op::SnapshotEnd)[0];
         let first_change = pipeline.log().pending_until(|op| op == Op::Create).first().copied();

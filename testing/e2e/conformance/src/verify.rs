@@ -7,7 +7,7 @@ use highwater_connector::{Hw, Topics};
 
 use crate::event::{Delivered, Event, Op, id, unqualified};
 use crate::log::{Content, Log};
-use crate::pipeline::MARKERS;
+use crate::model::TABLES;
 use crate::{Options, Routing, Row};
 
 /// A guarantee that the suite checks.
@@ -149,7 +149,9 @@ fn resumption(log: &Log, options: &Options) -> Result<(), String> {
 }
 
 fn changes(events: &[&Event], expected: &[Event], options: &Options) -> Result<(), String> {
-    let is_change = |it: &&&Event| !it.op.is_snapshot() && it.op != Op::Ddl && it.table != MARKERS;
+    let is_change = |event: &&&Event| {
+        !event.op.is_snapshot() && event.op != Op::Ddl && TABLES.contains(&event.table.as_str())
+    };
     let mut expected = expected.iter();
     for event in events.iter().filter(is_change) {
         let next = expected.clone().next();
@@ -181,8 +183,8 @@ fn replay(events: &[&Event], table: &str, rows: &[Row], options: &Options) -> Re
     let mut replica = BTreeMap::new();
     for event in events.iter().filter(|event| event.table == table) {
         match event.op {
-            Op::SnapshotBegin | Op::Truncate => replica.clear(),
-            Op::Delete | Op::Tombstone => drop(replica.remove(&event.key)),
+            Op::SnapshotBegin | Op::Truncate | Op::SnapshotTruncate => replica.clear(),
+            Op::Delete | Op::Tombstone | Op::Vanished => drop(replica.remove(&event.key)),
             Op::Create | Op::Update | Op::Read => {
                 if event.op == Op::Update && event.other_key.is_some() {
                     replica.remove(&event.other_key);
