@@ -42,8 +42,8 @@ pub struct Parent {
     /// The partitioned table's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The rows that belong to this parent's child. `None` for a hash or default partition, and if
-    /// the partition key is an expression or a hidden column.
+    /// The rows that belong to this parent's child. `None` if they are unknown, or if the partition
+    /// key is an expression or a hidden column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bounds: Option<Bounds>,
 }
@@ -68,13 +68,29 @@ pub enum Bounds {
         /// The values. `None` is NULL.
         values: Vec<Option<String>>,
     },
+    /// The keys whose hash leaves a remainder.
+    Hash {
+        /// The columns of the partition key.
+        columns: Vec<String>,
+        /// The divisor.
+        modulus: u32,
+        /// The remainder.
+        remainder: u32,
+    },
+    /// The keys that no sibling holds.
+    Default {
+        /// The columns of the partition key.
+        columns: Vec<String>,
+    },
 }
 
 impl Bounds {
     /// Returns the columns of the partition key.
     pub fn columns(&self) -> &[String] {
         match self {
-            Self::Range { columns, .. } => columns,
+            Self::Range { columns, .. }
+            | Self::Hash { columns, .. }
+            | Self::Default { columns } => columns,
             Self::List { column, .. } => std::slice::from_ref(column),
         }
     }
@@ -115,7 +131,8 @@ pub struct HiddenColumn {
     /// The names that an include list has omitted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlisted: Vec<QualifiedColumn>,
-    /// The vanished hidden columns whose values this column may hold under another name.
+    /// The hidden columns whose values this column may hold: it may be one of them under another
+    /// name, or it is computed from them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected: Vec<Self>,
 }

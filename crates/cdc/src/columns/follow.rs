@@ -13,12 +13,16 @@ use super::ColumnRules;
 use crate::schema::{At, SchemaHistory};
 
 /// A column of a source table, whether or not it is delivered.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ColumnName {
     /// The column's id.
     pub id: Option<String>,
     /// The column's name.
     pub name: String,
+    /// For a column whose identity is unproven, the ids of the earlier columns that it may be.
+    pub may_be: Vec<String>,
+    /// For a generated column, the ids of the columns that its expression reads.
+    pub computed_from: Vec<String>,
 }
 
 /// A table as the source sees it, before any column rule applies.
@@ -117,7 +121,7 @@ impl ColumnRules {
             return None;
         }
         let (cause, state) = match column.suspected.first() {
-            Some(vanished) => (vanished, "is withheld, because it may be the hidden column"),
+            Some(vanished) => (vanished, "is withheld, because it may hold values of"),
             None => (column, "stays hidden, because it was"),
         };
         let (former, remedy) = match cause.matched.first() {
@@ -287,7 +291,9 @@ impl<'a> Memory<'a> {
                 }
                 None => namesake.is_none(),
             };
-            if is_suspect && hidden.position.is_some() && is_unproven(column) {
+            let may_be = self.table.columns.get(position).map(|column| &column.may_be);
+            let may_be = may_be.zip(hidden.id.as_ref()).is_some_and(|(ids, id)| ids.contains(id));
+            if (is_suspect || may_be) && hidden.position.is_some() && is_unproven(column) {
                 // Another table's column ids mean nothing in this one.
                 let vanished =
                     hidden.suspected.iter().chain([hidden]).map(|vanished| HiddenColumn {
@@ -300,7 +306,34 @@ impl<'a> Memory<'a> {
         }
     }
 
-    fn finish(self) -> Vec<HiddenColumn> {
+    /// Withholds the generated columns that read a secret column and have no mask of their own.
+    fn withhold_computed(&mut self) {
+        let rules = self.rules;
+        let secret_names = |column: &HiddenColumn| -> Vec<QualifiedColumn> {
+            let names = column.matched.iter().filter(|name| rules.is_secret(&name.to_string()));
+            names.cloned().collect()
+        };
+        for (position, generated) in self.table.columns.iter().enumerate() {
+            let is_read = |input: &&HiddenColumn| {
+                input.id.as_ref().is_some_and(|id| generated.computed_from.contains(id))
+            };
+            let inputs = self.columns.iter().filter(is_read);
+            let inputs = inputs.flat_map(|input| input.suspected.iter().chain([input]));
+            let mut matched: Vec<_> = inputs.flat_map(secret_names).collect();
+            matched.sort();
+            if let Some(column) = self.columns.get_mut(position)
+                && !matched.is_empty()
+                && secret_names(column).is_empty()
+            {
+                // The entry has no id, so it outlives the expression, as the computed values do.
+                let input = HiddenColumn { matched, ..HiddenColumn::default() };
+                add_new(&mut column.suspected, [input].into_iter());
+            }
+        }
+    }
+
+    fn finish(mut self) -> Vec<HiddenColumn> {
+        self.withhold_computed();
         let exclude = &self.rules.filter.exclude;
         let mut hidden = self.columns;
         hidden.retain(|column| column.is_excluded || is_hidden(column));

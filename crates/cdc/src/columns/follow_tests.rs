@@ -1,4 +1,4 @@
-use highwater_connector::{Bounds, Config, Parent, TableDescription};
+use highwater_connector::{Bounds, Column, Config, Parent, TableDescription};
 
 use super::*;
 use crate::schema::tests::{dropping, seen};
@@ -10,6 +10,9 @@ struct Source {
     rules: ColumnRules,
     stored: Vec<TableDescription>,
     position: u32,
+    may_be: Vec<String>,
+    /// The inputs of the column named `generated`.
+    computed_from: Vec<String>,
     last: Option<(Followed, Resolved)>,
 }
 
@@ -41,9 +44,17 @@ impl Source {
     fn describe(&mut self, table: &str, mut observed: ObservedColumns) -> String {
         let mut history = SchemaHistory::new(self.stored.clone());
         let position = format!("{:04}", self.position);
-        let columns = observed.columns.iter();
-        let columns: Vec<_> =
-            columns.map(|c| ColumnName { id: c.id.clone(), name: c.name.clone() }).collect();
+        let listed = |column: &Column| ColumnName {
+            id: column.id.clone(),
+            name: column.name.clone(),
+            may_be: self.may_be.clone(),
+            computed_from: if column.name == "generated" {
+                self.computed_from.clone()
+            } else {
+                vec![]
+            },
+        };
+        let columns: Vec<_> = observed.columns.iter().map(listed).collect();
         let parents = observed.identity.parents.iter().map(|parent| parent.table.clone());
         let names: Vec<_> = [table.to_owned()].into_iter().chain(parents).collect();
         let identity = &observed.identity;
@@ -199,4 +210,20 @@ fn a_new_partition_hides_what_its_siblings_hide_and_shows_no_bounds_of_it() {
     source.observe("s.t1", partition("T1", "tax"));
     assert_eq!(source.observe("s.t2", partition("T2", "tax")), "id");
     assert!(!serde_json::to_string(&source.stored).unwrap().contains("secret"));
+}
+
+#[test]
+fn a_column_that_may_be_the_hidden_one_is_withheld_although_the_names_are_unchanged() {
+    let mut source = excluding_ssn();
+    source.may_be = vec!["3".to_owned()];
+    assert_eq!(source.observe("s.t", seen("T", "1=id y=a z=ssn")), "id");
+}
+
+#[test]
+fn a_column_computed_from_a_hidden_one_is_withheld_even_after_its_expression_is_dropped() {
+    let mut source = excluding_ssn();
+    source.computed_from = vec!["3".to_owned()];
+    assert_eq!(source.observe("s.t", seen("T", "1=id 3=ssn 4=generated")), "id");
+    source.computed_from.clear();
+    assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 4=generated"), "3")), "id");
 }

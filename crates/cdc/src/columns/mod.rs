@@ -210,10 +210,13 @@ impl ColumnRules {
         let mut names = self.former_names(&column.name);
         names.extend(suspected.flat_map(|hidden| &hidden.matched).map(ToString::to_string));
         names.push(format!("{table}.{}", column.name));
-        let masks =
-            self.masks.iter().filter(|(_, mask)| mask.hides()).map(|(patterns, _)| patterns);
-        let mut lists = masks.chain([&self.filter.exclude]);
-        lists.any(|patterns| names.iter().any(|name| patterns.matches(name)))
+        names.iter().any(|name| self.is_secret(name))
+    }
+
+    /// Returns true if an exclusion or a mask that hides values matches a qualified column name.
+    fn is_secret(&self, name: &str) -> bool {
+        self.filter.exclude.matches(name)
+            || self.masks.iter().any(|(patterns, mask)| mask.hides() && patterns.matches(name))
     }
 
     /// Returns true if an exclusion, a mask or a truncation names one of these columns of `table`.

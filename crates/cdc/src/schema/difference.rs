@@ -189,6 +189,11 @@ fn is_same_place(old: &Parent, new: &Parent) -> bool {
             (Some(Bounds::List { values, .. }), Some(Bounds::List { values: new_values, .. })) => {
                 values == new_values
             }
+            (
+                Some(Bounds::Hash { modulus, remainder, .. }),
+                Some(Bounds::Hash { modulus: new_modulus, remainder: new_remainder, .. }),
+            ) => modulus == new_modulus && remainder == new_remainder,
+            (Some(Bounds::Default { .. }), Some(Bounds::Default { .. })) => true,
             (old, new) => old.is_none() || new.is_none(),
         }
 }

@@ -108,7 +108,10 @@ impl SchemaHistory {
     pub fn resolve(&mut self, table: &str, mut seen: ObservedColumns, at: At<'_>) -> Resolved {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
-        if let Some(description) = own.as_ref().filter(|known| fits(known, table, &seen)) {
+        let is_current = |known: &&Arc<TableDescription>| {
+            fits(known, table, &seen) && !self.proves_late_drop(known, &seen)
+        };
+        if let Some(description) = own.as_ref().filter(is_current) {
             let description = Arc::clone(description);
             return Resolved { description, fresh: false, before: None, change: None };
         }
@@ -154,7 +157,7 @@ impl SchemaHistory {
 
     /// Returns the table's newest version that begins before `at`, under any name. Where an id is
     /// missing, the name identifies the table.
-    pub(crate) fn previous(
+    pub fn previous(
         &self,
         table: &str,
         id: Option<&str>,
@@ -175,12 +178,26 @@ impl SchemaHistory {
     }
 
     /// Returns the versions under a name that begin exactly at `at`.
-    pub(crate) fn beginning<'a>(
+    pub fn beginning<'a>(
         &'a self,
         table: &str,
         at: At<'a>,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<TableDescription>> + use<'a> {
         self.named(table).iter().filter(move |known| begins(known) == at)
+    }
+
+    /// Returns true if `seen` proves the drop of a column that left an earlier version unproven.
+    fn proves_late_drop(&self, known: &TableDescription, seen: &ObservedColumns) -> bool {
+        let has = |version: &TableDescription, id: &String| {
+            version.columns.iter().any(|column| column.id.as_ref() == Some(id))
+        };
+        let versions = self.identified(known.identity.id.as_deref());
+        let earlier = || versions.iter().filter(|version| begins(version) < begins(known));
+        seen.identity.dropped_columns.iter().any(|id| {
+            !known.identity.dropped_columns.contains(id)
+                && !has(known, id)
+                && earlier().any(|version| has(version, id))
+        })
     }
 
     /// Returns the table that consumers know under this name just before `at`.

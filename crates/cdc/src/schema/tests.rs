@@ -200,3 +200,13 @@ fn an_action_of_a_later_release_is_readable() {
     let action: SchemaAction = serde_json::from_str(r#"{"action":"index_added","x":1}"#).unwrap();
     assert_eq!(action, SchemaAction::Unknown);
 }
+
+#[test]
+fn a_drop_that_is_proved_later_gets_a_version_but_no_event() {
+    let mut history = SchemaHistory::default();
+    history.resolve("s.t", seen("T", "1=id 2=b"), ("1", 0));
+    history.resolve("s.t", seen("T", "1=id"), ("2", 0));
+    let proved = history.resolve("s.t", dropping(seen("T", "1=id"), "2"), ("3", 0));
+    assert!(proved.fresh && proved.change.is_none());
+    assert!(!history.resolve("s.t", dropping(seen("T", "1=id"), "2"), ("4", 0)).fresh);
+}
