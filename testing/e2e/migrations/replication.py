@@ -1,0 +1,115 @@
+"""One `highwater replicate` pipeline between two new databases, on a server of its own."""
+
+import subprocess
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence, Set
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from testing.e2e.migrations import compare
+from testing.e2e.migrations.compare import Difference
+from testing.e2e.verify.engines import ENVIRONMENT, TIMEOUT, Schema, binary
+from testing.support import processes
+from testing.support.kafka import Embedded
+from testing.support.server import Server
+
+
+class Mismatch(AssertionError):
+    """The pipeline stopped, leaked a value, or left a target that differs from the source."""
+
+    def __init__(self, differences: Sequence[Difference]) -> None:
+        super().__init__("\n".join(map(str, differences)))
+        self.kind = differences[0].kind
+
+
+class Replication:
+    """The two databases and the server. The first `catch_up` creates the connectors."""
+
+    def __init__(self, source: Schema, target: Schema, server: Server, flags: Sequence[str]) -> None:
+        self.source, self.target, self.server, self.flags = source, target, server, flags
+        self.has_connectors = self.is_running = False
+        self.stopped: set[str] = set()
+
+    def highwater(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        addresses = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
+        return subprocess.run(
+            [binary(), *arguments], env=ENVIRONMENT | addresses, stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT,
+        )  # fmt: skip
+
+    def start(self) -> None:
+        """Starts whatever is down."""
+        if not self.is_running:
+            self.server.start()
+            self.is_running = True
+        while self.stopped:
+            self.server.rest("PUT", f"/connectors/{self.stopped.pop()}/resume")
+
+    def kill(self) -> None:
+        self.server.kill()
+        self.is_running = False
+
+    def stop(self, suffix: str) -> None:
+        """Stops the source connector, or with the suffix `-sink` the sink."""
+        if self.is_running and self.has_connectors:
+            self.server.rest("PUT", f"/connectors/{self.source.name}{suffix}/stop")
+            self.stopped.add(self.source.name + suffix)
+
+    def catch_up(self) -> None:
+        """Runs `replicate --until-caught-up`, which must succeed."""
+        self.start()
+        try:
+            done = self.highwater("replicate", self.source.url(), self.target.url(), "--until-caught-up", *self.flags)
+        except subprocess.TimeoutExpired as timeout:
+            raise Mismatch([Difference("never caught up", (timeout.output or b"").decode()[-1500:])]) from None
+        self.has_connectors = True
+        if done.returncode:
+            raise Mismatch([Difference("replicate failed", done.stdout[-1500:])])
+
+    def assert_equal(self, excluded: Mapping[str, Set[str]] | None = None, allows_extra_columns: bool = False) -> None:
+        source_schema = "public" if self.source.engine == "postgres" else self.source.name
+        target_schema = source_schema if self.target.engine == "postgres" else self.target.name
+        source = compare.read(self.source.engine, source_schema, self.source.run)
+        target = compare.read(self.target.engine, target_schema, self.target.run)
+        if found := compare.differences(source, target, excluded, allows_extra_columns):
+            raise Mismatch(found)
+
+    def assert_never_logged(self, text: str) -> None:
+        """Searches the connector's topics and the server's own log."""
+        places = {"the server's log": Path(self.server.log).read_text(errors="replace")}
+        for suffix in ("", ".schema", ".state"):
+            done = self.highwater("topic", "read", self.source.name + suffix)
+            assert done.returncode == 0 and done.stdout, f"topic {self.source.name}{suffix}: {done.stdout}"
+            places[f"topic {self.source.name}{suffix}"] = done.stdout
+        for place, content in places.items():
+            if leaks := [line for line in content.splitlines() if text in line]:
+                raise Mismatch([Difference("leak", f"{place} has {leaks[0][:1500]}")])
+
+
+def drop(database: Schema) -> None:
+    """Drops a database, once PostgreSQL has noticed that its replication slot is no longer used."""
+    administration = Schema(database.engine, "postgres" if database.engine == "postgres" else "")
+
+    def is_dropped() -> bool:
+        try:
+            administration.run(f"DROP DATABASE {database.name}")
+        except RuntimeError:
+            return False
+        return True
+
+    processes.wait_until(f"{database.name} is dropped", TIMEOUT, is_dropped)
+
+
+@contextmanager
+def replication(source_engine: str, target_engine: str, flags: Sequence[str] = ()) -> Iterator[Replication]:
+    """Creates the databases and the server's folder, and removes them afterwards. `flags` are those of `replicate`."""
+    with ExitStack() as stack:
+        source, target = Schema.create(source_engine), Schema.create(target_engine)
+        stack.callback(drop, source)
+        stack.callback(drop, target)
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hw-migrations.")))
+        http, kafka = processes.free_ports(2)
+        server = Server(str(binary()), folder, Embedded(folder, kafka), http)
+        stack.callback(server.kill)
+        server.configure("worker.offset_flush_interval_ms = 100")
+        yield Replication(source, target, server, flags)
