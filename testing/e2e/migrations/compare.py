@@ -32,8 +32,9 @@ Row = dict[str, str | None]
 
 @dataclass
 class Contents:
-    """One table: the family of each column's type, the primary key and the rows."""
+    """One table: each column's type and that type's family, the primary key and the rows."""
 
+    types: dict[str, str] = field(default_factory=dict)
     columns: dict[str, str] = field(default_factory=dict)
     key: set[str] = field(default_factory=set)
     rows: list[Row] = field(default_factory=list)
@@ -68,22 +69,26 @@ def decoded(cell: str, family: str) -> str | None:
     return text.rstrip("0").rstrip(".") if family == "timestamp" and "." in text else text
 
 
-def read(engine: str, schema: str, run: Callable[[str], str]) -> dict[str, Contents]:
-    """Reads every table of a schema. A partition's rows count as its parent's. `run` returns a query's output."""
+def read_columns(engine: str, schema: str, run: Callable[[str], str]) -> dict[str, Contents]:
+    """Returns the tables of a schema without their rows. `run` returns a query's output."""
     tables: dict[str, Contents] = {}
-    cells: dict[str, list[str]] = {}
     for line in run((POSTGRES_COLUMNS if engine == "postgres" else MYSQL_COLUMNS).format(schema=schema)).splitlines():
         name, column, type_name, is_key = line.split("|")
         if name not in SINK_TABLES and column != SINK_COLUMN:
             table = tables.setdefault(name, Contents())
+            table.types[column] = type_name
             table.columns[column] = next((family for family, types in FAMILIES.items() if type_name in types), "text")
             table.key |= {column} if is_key == "1" else set()
-            cells.setdefault(name, []).append(hex_text(engine, column, type_name))
-    quote = '"' if engine == "postgres" else "`"
-    queries = [
-        f"SELECT concat_ws('|', '{name}', {', '.join(expressions)}) FROM {schema}.{quote}{name}{quote};"
-        for name, expressions in cells.items()
-    ]
+    return tables
+
+
+def read(engine: str, schema: str, run: Callable[[str], str]) -> dict[str, Contents]:
+    """Returns the tables of a schema with their rows. A partition's rows count as its parent's."""
+    tables, quote = read_columns(engine, schema, run), '"' if engine == "postgres" else "`"
+    queries = []
+    for name, table in tables.items():
+        cells = ", ".join(hex_text(engine, column, type_name) for column, type_name in table.types.items())
+        queries.append(f"SELECT concat_ws('|', '{name}', {cells}) FROM {schema}.{quote}{name}{quote};")
     for line in run("\n".join(queries)).splitlines():
         name, *values = line.split("|")
         columns = zip(tables[name].columns.items(), values, strict=True)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from testing.e2e.migrations.model import SECRET, TYPES, Inapplicable, Model
 from testing.e2e.migrations.statements import STEPS
 
-TABLES = ("t", "u", "v", "w", "p")
+TABLES = ("t", "u", "v", "w", "p", "q")
 COLUMNS = ("id", "a", "b", "c", "d")
 LABELS = ("x", "y", "z", "q")
 MIGRATIONS = 7
@@ -168,7 +168,8 @@ class Generator:
         new, number = self.new_table(), self.pick(0, 1, 2)
         parents = [each.name for each in self.model.tables if each.is_partitioned]
         if not parents:
-            first = [f"create_partition {self.new_table()} {new} {each}" for each in (0, 1)]
+            unused = [name for name in TABLES if name != new and not self.model.has(name)]
+            first = [f"create_partition {name} {new} {index}" for index, name in enumerate(unused[:2])]
             return [f"create_partitioned {new} {self.types()}", *first, f"insert {new}"]
         parent = self.pick(*parents)
         partition = self.pick(*[each.name for each in self.model.tables if each.parent] or [table])

@@ -22,6 +22,10 @@ class Mismatch(AssertionError):
         self.kind = differences[0].kind
 
 
+def default_schema(database: Schema) -> str:
+    return "public" if database.engine == "postgres" else database.name
+
+
 class Replication:
     """The two databases and the server. The first `catch_up` creates the connectors."""
 
@@ -67,7 +71,7 @@ class Replication:
             raise Mismatch([Difference("replicate failed", done.stdout[-1500:])])
 
     def assert_equal(self, excluded: Mapping[str, Set[str]] | None = None, allows_extra_columns: bool = False) -> None:
-        source_schema = "public" if self.source.engine == "postgres" else self.source.name
+        source_schema = default_schema(self.source)
         target_schema = source_schema if self.target.engine == "postgres" else self.target.name
         source = compare.read(self.source.engine, source_schema, self.source.run)
         target = compare.read(self.target.engine, target_schema, self.target.run)

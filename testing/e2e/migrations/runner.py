@@ -1,6 +1,5 @@
 """Runs a history against real databases and the real binary."""
 
-import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,40 +7,12 @@ from dataclasses import dataclass
 from testing.e2e.migrations.history import INTERRUPTIONS, TRANSACTIONS, History, Setup, applied
 from testing.e2e.migrations.model import SECRET, SECRET_MARK, Inapplicable, Model
 from testing.e2e.migrations.replication import Mismatch, Replication, replication
+from testing.e2e.migrations.session import Session
 from testing.e2e.migrations.statements import preparation
-from testing.e2e.verify.engines import ENVIRONMENT, Schema
 
 CHECK_INTERVALS_MS = {"frequent": 100, "rare": 3_600_000}
 # Usually enough for a running pipeline to read the statements so far. No result depends on that.
 WAIT_SECONDS = 0.4
-
-
-class Session:
-    """A client of the source that survives a rejected statement, also inside a transaction."""
-
-    def __init__(self, database: Schema) -> None:
-        is_postgres = database.engine == "postgres"
-        flags = ["-v", "ON_ERROR_STOP=0", "-v", "ON_ERROR_ROLLBACK=on"] if is_postgres else ["--force"]
-        # psql sends statements that are joined in this way together, so they succeed or fail as one.
-        self.separator = "\\; " if is_postgres else "; "
-        self.child = subprocess.Popen(
-            database.client() + flags, env=ENVIRONMENT, text=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        )  # fmt: skip
-
-    def accepts(self, sql: str) -> bool:
-        assert self.child.stdin and self.child.stdout
-        end = "\\echo done" if self.separator != "; " else "SELECT 'done';"
-        print(f"{sql.replace('; ', self.separator)};\n{end}", file=self.child.stdin, flush=True)
-        output = ""
-        while (line := self.child.stdout.readline()) != "done\n":
-            assert line, f"the database client ended: {output}"
-            output += line
-        assert "syntax" not in output or "invalid input syntax" in output, f"{sql}: {output}"
-        return "ERROR" not in output
-
-    def close(self) -> None:
-        self.child.communicate()
 
 
 @dataclass

@@ -197,7 +197,8 @@ def retype(model: Model, name: str, column_name: str, type_name: str) -> str:
     if not model.is_postgres:
         return modify(model, table, column)
     using = f" USING {column_name}::numeric" if needs_cast else ""
-    return f"ALTER TABLE {name} ALTER {column_name} DROP DEFAULT, ALTER {column_name} TYPE {SQL_TYPES[type_name]}{using}"
+    alter = f"ALTER {column_name}"
+    return f"ALTER TABLE {name} {alter} DROP DEFAULT, {alter} TYPE {SQL_TYPES[type_name]}{using}"
 
 
 @step

@@ -4,6 +4,7 @@ import unittest
 
 from testing.e2e.migrations import compare
 from testing.e2e.migrations.history import INTERRUPTIONS, TRANSACTIONS, History, draw
+from testing.e2e.migrations.replication import default_schema
 from testing.e2e.migrations.statements import STEPS
 from testing.e2e.verify.engines import Schema
 
@@ -27,7 +28,7 @@ DAMAGES = {
 def contents(engine, scale, damage=""):
     database = Schema.create(engine)
     database.run(TABLES.format(scale=scale) + damage)
-    return compare.read(engine, "public" if engine == "postgres" else database.name, database.run)
+    return compare.read(engine, default_schema(database), database.run)
 
 
 class Comparison(unittest.TestCase):

@@ -1,0 +1,1 @@
+"""Each migration can be reversed."""
