@@ -18,6 +18,7 @@ help:
 	@echo "make demo-replicate  replicate one database into another, kill -9 all three, and compare the tables and"
 	@echo "                   every applied change; FROM=postgres, mysql or oracle (SIMULATED), TO=postgres or mysql"
 	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
+	@echo "make test T=name   only the Rust and Python tests whose names contain this text"
 	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutation tests and overload tests"
 	@echo "make test-oracle-server URL=host:port/service ORACLE_USER=name  test the Oracle source against your own Oracle server"
 	@echo "make test-sqlserver-server URL=sqlserver://user@host  test the SQL Server source against your own server"

@@ -25,12 +25,11 @@ from pathlib import Path
 from testing.benchmarks import measure
 from testing.benchmarks.rows import CREATE, PER_TRANSACTION, TABLE, load
 from testing.benchmarks.verdict import main, report, say
-from testing.demos.replicate.engines import PostgresEngine
-from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
 
-# isort: split
 # Importing engines has put these on the path.
 from testing.demos.collect import end_of
+from testing.demos.replicate.engines import PostgresEngine
+from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
 from testing.support import kafka, processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import Server, build

@@ -1,5 +1,7 @@
 """The demo's client: what it writes, where it resumes, what it takes for a refusal."""
 
+# suite: part=comparator static
+
 import base64
 import contextlib
 import hashlib

@@ -1,5 +1,7 @@
 """The comparator's own tests: small hand-made runs in which each counter moves, and only that one."""
 
+# suite: part=comparator static
+
 import json
 import os
 import tempfile

@@ -6,6 +6,8 @@
 A linter that cannot be installed is reported in a line that starts with "Left out". The exit code is 1 on any finding.
 """
 
+# suite: part=docker-lint
+
 import sys
 from pathlib import Path
 

@@ -7,6 +7,8 @@ Tracked and untracked files are checked, except those that Git ignores and those
 mypy skips tests: files named test_*.py and files below a folder named tests. The exit code is 1 on any finding.
 """
 
+# suite: part=lint
+
 import os
 import re
 import shutil

@@ -40,7 +40,7 @@ class Lint(unittest.TestCase):
 
     def test_exempt_files_are_skipped_and_can_be_imported(self) -> None:
         old = {"testing/demos/old.py": UNUSED_IMPORT + UNTYPED, "old.sh": UNQUOTED}
-        new = {"new.py": "import old\n\nprint(old.double(1))\n", "test_untyped.py": UNTYPED}
+        new = {"new.py": "from testing.demos import old\n\nprint(old.double(1))\n", "test_untyped.py": UNTYPED}
         code, output = lint(old | new, list(old))
         self.assertEqual(code, 0, output)
 

@@ -5,6 +5,8 @@ Additions are allowed, including new parameters that have a default and do not m
 The Rust client is checked by crates/client/tests/client/released.rs.
 """
 
+# suite: part=released/interfaces
+
 import dis
 import importlib
 import inspect

@@ -5,6 +5,8 @@ The fixture is a data folder with stopped connectors. Each must deliver exactly 
 order, without a new snapshot, and under the generation that the release began.
 """
 
+# suite: part=released/data
+
 import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -22,8 +24,6 @@ from testing.released.sql_sources import (
     SqlServerSource,
     SqlSource,
 )
-
-# isort: split
 from testing.support.sqlserver_database import restart_with_packages
 
 FIXTURE = "connectors.tar.gz"

@@ -5,6 +5,8 @@ The fixture is a data folder with a trail and stopped sinks, and a dump of each 
 named mirror stopped inside a snapshot. The others stopped after changes that the source then repeated in the trail.
 """
 
+# suite: part=released/data
+
 import json
 import os
 import subprocess

@@ -5,6 +5,8 @@ The fixture has three copies: a data folder after a clean shutdown, one after ki
 record_stored.py writes it.
 """
 
+# suite: part=released/data
+
 import hashlib
 import json
 from collections.abc import Iterator

@@ -4,6 +4,8 @@
 Additions are allowed. With --record, the reference pages under docs/ supply what the binary cannot list.
 """
 
+# suite: part=released/interfaces
+
 import json
 import re
 from collections.abc import Iterator

@@ -4,6 +4,8 @@
 The fixture has the release's public declarations. The compiler checks that the current ones can replace them.
 """
 
+# suite: part=released/interfaces
+
 import re
 import subprocess
 import tempfile

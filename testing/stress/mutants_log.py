@@ -5,6 +5,8 @@ Finds the calls in crates/log/src; one without a name (the macro `site!`) fails.
 of the test named below. A survivor fails.
 """
 
+# suite: part=mutants-log full
+
 import re
 import sys
 

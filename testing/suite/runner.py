@@ -18,6 +18,11 @@ from testing.support.paths import REPOSITORY
 
 # Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
 TIMEOUT_SECONDS = 3600
+# The same for one Rust or unittest test, unless it declares a limit.
+TEST_TIMEOUT_SECONDS = 1200
+# Rust's harness names a test once, when it has run for this long.
+RUST_NOTICE_SECONDS = 60
+RUST_NOTICE = re.compile(r"^test (\S+) has been running for over \d+ seconds", re.M)
 # How long the scripts that hold servers may take to stop them after a test has ended.
 CLEANUP_SECONDS = 30
 RUST_RESULT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.M)
@@ -25,6 +30,42 @@ PYTHON_RESULT = re.compile(r"^Ran (\d+) tests? in", re.M)
 
 _running: set[int] = set()
 _interrupted = threading.Event()
+
+
+def scaled(seconds: float) -> float:
+    """Multiplies a time limit by HW_SCALE."""
+    return seconds * int(os.environ.get("HW_SCALE") or 1)
+
+
+def time_limit(declared: int) -> float:
+    """Returns the time limit of one test in seconds. 0 declares no limit of its own."""
+    return scaled(declared or TEST_TIMEOUT_SECONDS)
+
+
+class Watchdog(threading.Thread):
+    """Kills a command when it, or one of its Rust tests, exceeds its time limit."""
+
+    def __init__(self, group: int, log: int, timeout: int) -> None:
+        super().__init__(daemon=True)
+        self.group, self.log = group, log
+        self.test_limit, self.limit = time_limit(timeout), scaled(max(timeout, TIMEOUT_SECONDS))
+        self.finished = threading.Event()
+        self.verdict = ""
+
+    def run(self) -> None:
+        started = time.monotonic()
+        test_starts: dict[str, float] = {}
+        while not self.verdict and not self.finished.wait(min(5, self.limit, self.test_limit)):
+            now = time.monotonic()
+            output = os.pread(self.log, os.fstat(self.log).st_size, 0).decode(errors="replace")
+            if now - started >= self.limit:
+                self.verdict = f"\nKilled after {self.limit} s.\n"
+            for test in RUST_NOTICE.findall(output):
+                is_running = not re.search(rf"\btest {re.escape(test)} (- should panic )?\.\.\. ", output)
+                if is_running and now - test_starts.setdefault(test, now - RUST_NOTICE_SECONDS) >= self.test_limit:
+                    self.verdict = f"\nKilled, because {test} exceeded its time limit of {self.test_limit} s.\n"
+        if self.verdict:
+            _signal(self.group, signal.SIGKILL)
 
 
 @dataclass
@@ -39,8 +80,17 @@ class Result:
     seconds: float = 0.0
     cpu_seconds: float = 0.0
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no test ran or was skipped."""
+        return not (self.passed or self.failed or self.skips)
+
     def run(
-        self, command: Sequence[str | Path], cwd: Path = REPOSITORY, env: Mapping[str, str] | None = None
+        self,
+        command: Sequence[str | Path],
+        cwd: Path = REPOSITORY,
+        env: Mapping[str, str] | None = None,
+        timeout: int = 0,
     ) -> tuple[int, str]:
         """Runs a command and returns its exit code and output. Ends every process that it leaves running."""
         if _interrupted.is_set():
@@ -51,27 +101,32 @@ class Result:
             child = subprocess.Popen(
                 command, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
             )
-            limit = TIMEOUT_SECONDS * int(environment.get("HW_SCALE") or 1)
-            timer = threading.Timer(limit, _signal, [child.pid, signal.SIGKILL])
+            watchdog = Watchdog(child.pid, log.fileno(), timeout)
             _running.add(child.pid)
-            timer.start()
+            watchdog.start()
             _, status, usage = os.wait4(child.pid, 0)
-            timed_out = timer.finished.is_set()
-            timer.cancel()
+            watchdog.finished.set()
+            watchdog.join()
             _running.discard(child.pid)
             _end_group(child.pid)
             child.returncode = os.waitstatus_to_exitcode(status)
             log.seek(0)
             output = log.read().decode(errors="replace")
-        self.output += output + (f"\nKilled after {limit} s.\n" if timed_out else "")
+        self.output += output + watchdog.verdict
         self.cpu_seconds += usage.ru_utime + usage.ru_stime
         return child.returncode, output
 
     def test(
-        self, command: Sequence[str | Path], cwd: Path = REPOSITORY, env: Mapping[str, str] | None = None
+        self,
+        command: Sequence[str | Path],
+        cwd: Path = REPOSITORY,
+        env: Mapping[str, str] | None = None,
+        *,
+        timeout: int = 0,
+        may_be_empty: bool = False,
     ) -> None:
         """Runs a command and counts the tests that it reports. A command that reports none is one test."""
-        code, output = self.run(command, cwd, env)
+        code, output = self.run(command, cwd, env, timeout)
         rust = [(int(passed), int(failed)) for passed, failed in RUST_RESULT.findall(output)]
         python = [int(count) for count in PYTHON_RESULT.findall(output)]
         skipped = skips.find(output)
@@ -86,7 +141,7 @@ class Result:
         failed = sum(failed for _, failed in rust)
         self.passed += passed
         self.failed += failed
-        if not failed and (code != 0 or not (passed or skipped)):
+        if not failed and (code != 0 or not (passed or skipped or may_be_empty)):
             self.check(False, f"exit code {code}, {passed} tests passed")
 
     def skip(self, test: str, reason: str) -> None:
@@ -117,6 +172,14 @@ class Part:
     full: bool = field(default=False, kw_only=True)
     # Measures the machine or fills it, so nothing runs beside it.
     alone: bool = field(default=False, kw_only=True)
+    # Needs no build.
+    static: bool = field(default=False, kw_only=True)
+    # Runs tests of another part again, such as on another server release.
+    repeat: bool = field(default=False, kw_only=True)
+
+    def is_named(self, name: str) -> bool:
+        """Returns whether a name is that of this part or of a group above it."""
+        return f"{self.name}/".startswith(f"{name}/")
 
 
 def run_part(part: Part) -> Result:
@@ -124,11 +187,14 @@ def run_part(part: Part) -> Result:
     result, started = Result(part.name), time.monotonic()
     try:
         part.work(result)
-    except (OSError, ValueError, KeyError) as error:
+    # A failed installation of packages exits with its output.
+    except (OSError, ValueError, KeyError, SystemExit) as error:
         result.check(False, repr(error))
     result.seconds = time.monotonic() - started
     if os.environ.get("CI") == "true":
         result.fail_unassigned_skips()
+    if result.is_empty:
+        return result
     verdict = "FAILED" if result.failed else "ok" if result.passed or not result.skips else "skip"
     details = f"{result.output.rstrip()}\n" if result.failed or os.environ.get("VERBOSE") else ""
     skipped = f"{len(result.skips)} skipped, " if result.skips else ""
@@ -162,6 +228,7 @@ def run_parts(parts: Sequence[Part], jobs: int, on_result: Callable[[Result], No
 
 def summary(results: Sequence[Result]) -> str:
     """Returns the slowest parts, the skipped tests, the failed parts and the totals."""
+    results = [result for result in results if not result.is_empty]
     slowest = sorted(results, key=lambda result: result.seconds, reverse=True)[:10]
     lines = ["Slowest parts:", *(f"{result.seconds:8.1f} s  {result.name}" for result in slowest), ""]
     skipped = [describe(result.name, skip) for result in results for skip in result.skips]

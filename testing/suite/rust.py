@@ -4,50 +4,18 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testing.suite import servers
+from testing.suite import declarations, needs
+from testing.suite.declarations import Declaration
 from testing.suite.runner import Part, Result
 from testing.support.paths import REPOSITORY
 
 # Many tests wait for sockets and timers, so more of them run at once than there are cores.
 THREADS = "4"
-
-
-@dataclass(frozen=True)
-class Shard:
-    """The tests of a program whose names contain one of `filters`."""
-
-    name: str
-    filters: Sequence[str]
-    full: bool = False
-    # Pure computation on many threads, which would starve the tests that run servers.
-    background: bool = False
-
-
-# A program's other tests form one more part. A test belongs to the first shard that matches it.
-SHARDS = {
-    "broker": [Shard("apache", ["apache::"], full=True)],
-    "highwater": [
-        Shard("apache", ["apache::", "workers::", "forwarding::"], full=True),
-        Shard("kills", ["crash::", "disk::"]),
-    ],
-    "kafka": [Shard("apache", ["apache"], full=True)],
-    "log": [Shard("model", ["model::"], background=True)],
-    "mysql": [Shard("conformance", ["conformance::"])],
-    "oracle": [Shard("replay", ["replay::"], background=True)],
-    "postgres": [Shard("debezium", ["debezium::"], full=True)],
-    "worker": [Shard("apache", ["apache"], full=True)],
-}
-
-# The full tier repeats the PostgreSQL connector's tests on these releases.
-POSTGRES_RELEASES = ("13", "15", "17", "18")
-# The MySQL connector's tests run on MariaDB and on these releases of MySQL. `make test` uses one of them.
-MYSQL_RELEASES = ("8.0.33", "8.4", "9.6")
-MYSQL_CI_RELEASE = "8.4"
 
 
 def build(*targets: str) -> list[dict[str, Any]]:
@@ -58,7 +26,7 @@ def build(*targets: str) -> list[dict[str, Any]]:
     return [message for message in messages if message["reason"] == "compiler-artifact"]
 
 
-def build_tests() -> list[Part]:
+def build_tests(name: str = "") -> list[Part]:
     """Builds everything, tells later commands where it is, and returns the parts for the Rust tests."""
     os.environ.setdefault("RUSTC_WRAPPER", str(Path(__file__).with_name("rustc.sh")))
     programs = [artifact for artifact in build("--all-targets") if artifact["executable"]]
@@ -67,7 +35,7 @@ def build_tests() -> list[Part]:
             os.environ[f"CARGO_BIN_EXE_{program['target']['name']}"] = program["executable"]
     os.environ["HIGHWATER_BUILT"] = str(Path(os.environ["CARGO_BIN_EXE_highwater"]).parent)
     tests = [program for program in programs if program["profile"]["test"]]
-    return sorted((part for program in tests for part in parts_of(program)), key=lambda part: part.name)
+    return sorted((part for program in tests for part in parts_of(program, name)), key=lambda part: part.name)
 
 
 def demo_needs_no_second_build(result: Result) -> None:
@@ -77,29 +45,41 @@ def demo_needs_no_second_build(result: Result) -> None:
     result.check(not rebuilt, f"{rebuilt} were compiled twice; {remedy}")
 
 
-def parts_of(program: dict[str, Any]) -> Iterator[Part]:
-    """Yields `cargo/CRATE` for integration tests, `cargo/CRATE/SHARD`, or `cargo/CRATE/lib` for unit tests."""
-    folder = Path(program["manifest_path"]).parent
-    kind = program["target"]["kind"][0]
-    command = [program["executable"], "--test-threads", THREADS]
-    name = f"cargo/{folder.name}" + ("" if kind == "test" else f"/{kind}")
-    for shard in SHARDS.get(folder.name, []) if kind == "test" else []:
-        priority = ["nice"] if shard.background else []
-        work = partial(Result.test, command=[*priority, *command, *shard.filters], cwd=folder)
-        yield Part(f"{name}/{shard.name}", work, full=shard.full)
-        command += [f"--skip={pattern}" for pattern in shard.filters]
-    # These tests need MySQL, and the parts for its releases run them.
-    command += ["--skip=mysql_only::", "--skip=gtid_mode::"] if name == "cargo/mysql" else []
-    if kind == "test" or has_tests(program["executable"]):
-        yield Part(name, partial(Result.test, command=command, cwd=folder))
-    for release in POSTGRES_RELEASES if name == "cargo/postgres" else ():
-        yield Part(f"{name}/{release}", partial(servers.test_on_postgres, release, command, folder), full=True)
-    for release in MYSQL_RELEASES if name == "cargo/mysql" else ():
-        on_mysql = [program["executable"], "--test-threads", THREADS, "--skip=mariadb_only::"]
-        work = partial(servers.test_on_mysql, release, on_mysql, folder)
-        yield Part(f"{name}/{release}", work, full=release != MYSQL_CI_RELEASE)
+def declared_in(root: Path) -> list[Declaration]:
+    """Returns the declarations of the test program whose first file is `root`. Each module's select its own tests."""
+    declared = declarations.read(root)
+    for path in sorted(set(root.parent.rglob("*.rs")) - {root}) if root.name == "main.rs" else []:
+        module = "::".join(path.relative_to(root.parent).with_suffix("").parts).removesuffix("::mod")
+        for each in declarations.read(path, Declaration(part=module.replace("::", "-"))):
+            declared.append(replace(each, only=tuple(f" {module}::{test}" for test in each.only or [""])))
+    return declarations.cover_all_tests(declared, Declaration())
 
 
-def has_tests(executable: str) -> bool:
-    """Returns whether a program contains any test."""
-    return ": test" in subprocess.run([executable, "--list"], capture_output=True, text=True, check=True).stdout
+def parts_of(program: dict[str, Any], name: str = "") -> Iterator[Part]:
+    """Yields `cargo/CRATE` for integration tests, `cargo/CRATE/PART`, or `cargo/CRATE/lib` for unit tests."""
+    folder, kind = Path(program["manifest_path"]).parent, program["target"]["kind"][0]
+    declared = declared_in(Path(program["target"]["src_path"])) if kind == "test" else [Declaration(part=kind)]
+    tests = [test for test in listed(program["executable"]) if name in test]
+    groups: dict[Declaration, set[str]] = {}
+    for each in declared:
+        # The space marks the start of the name, so that a module does not select another module's submodule.
+        own = {test for test in tests if each.selection.has(f" {test}")}
+        groups.setdefault(replace(each, only=(), skip=()), set()).update(own)
+    for each, own in groups.items():
+        if own:
+            work = partial(run, program["executable"], sorted(own), folder, each)
+            part = f"cargo/{folder.name}/{each.part}".removesuffix("/")
+            yield Part(part, work, full=each.full, alone=each.alone, repeat=each.repeat)
+
+
+def listed(executable: str) -> list[str]:
+    """Returns the names of a program's tests."""
+    output = subprocess.run([executable, "--list"], capture_output=True, text=True, check=True).stdout
+    return [line.removesuffix(": test") for line in output.splitlines() if line.endswith(": test")]
+
+
+def run(executable: str, tests: Sequence[str], folder: Path, declaration: Declaration, result: Result) -> None:
+    """Runs some tests of a program."""
+    if (env := needs.environment(declaration, result)) is not None:
+        command = [*needs.priority(declaration), executable, "--test-threads", THREADS, "--exact", *tests]
+        result.test(command, folder, env, timeout=declaration.timeout)

@@ -11,6 +11,7 @@ from unittest import mock
 
 from testing.suite import run, runner, rust, skips
 from testing.suite.runner import Part
+from testing.support.paths import REPOSITORY
 
 PYTHON_TESTS = '''
 import unittest
@@ -69,8 +70,8 @@ class Skips(unittest.TestCase):
             self.assertEqual(totals(outcome(["sh", "-c", RUST_TESTS, reason], name, ci="true")), expected, name)
 
     def test_skips_are_assigned_to_parts_that_exist(self):
-        program = {"manifest_path": "postgres/Cargo.toml", "target": {"kind": ["test"]}, "executable": "real"}
-        names = {part.name for part in [*rust.parts_of(program), *run.parts.BUILT]}
+        declared = rust.declared_in(REPOSITORY / "crates/postgres/tests/real/main.rs")
+        names = {f"cargo/postgres/{declaration.part}" for declaration in declared}
         self.assertLessEqual(set(skips.ASSIGNED.values()), names)
 
 
@@ -79,8 +80,9 @@ class Resuming(unittest.TestCase):
         folder = self.enterContext(tempfile.TemporaryDirectory())
         self.ran, self.broken, self.incomplete = [], {"b"}, set()
         self.enterContext(mock.patch.object(run, "PROGRESS", Path(folder, "progress.json")))
-        self.enterContext(mock.patch.multiple(run.parts, BUILT=[], STATIC=[Part(name, self.work) for name in "abc"]))
-        self.enterContext(mock.patch.multiple(rust, build_tests=list, demo_needs_no_second_build=id))
+        self.enterContext(mock.patch.object(run.parts, "TOOLS", [Part(name, self.work) for name in "abc"]))
+        self.enterContext(mock.patch.object(run.python, "parts", lambda _: []))
+        self.enterContext(mock.patch.multiple(rust, build_tests=lambda _: [], demo_needs_no_second_build=id))
         self.enterContext(mock.patch.object(run, "POSTGRES_SCRIPT", "true"))
         self.enterContext(mock.patch.object(sys, "argv", ["run.py", "--full"]))
 

@@ -13,12 +13,10 @@ from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 
-from testing.demos.mysql import mysql_truth
-
-# isort: split
 # Importing mysql_truth has put these on the path.
 from testing.demos import compare
 from testing.demos.delivered import Snapshot
+from testing.demos.mysql import mysql_truth
 from testing.demos.source import Transaction
 from testing.demos.tables import Table
 

@@ -12,15 +12,13 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testing.demos.mysql import mysql_truth
-from testing.support.mysql import Database
-
-# isort: split
 # Importing database has put these on the path.
 from testing.demos.collect import CAPTURED, list_trail
 from testing.demos.demo import BIG_TABLE, CUSTOMERS, NAME, ORDERS, Demo, detail, play, say
 from testing.demos.killer import Killer
+from testing.demos.mysql import mysql_truth
 from testing.support import processes
+from testing.support.mysql import Database
 from testing.support.postgres import DATABASE
 
 HERE = Path(__file__).resolve().parent

@@ -13,13 +13,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.support.mysql import Database
-
-# isort: split
 # Importing database has put these on the path.
 from testing.demos.collect import CAPTURED
 from testing.demos.source import Change, Transaction
 from testing.demos.tables import Table, cell, copy_rows, read_final
+from testing.support.mysql import Database
 from testing.support.postgres import DATABASE, Session
 
 SERVER_OPTIONS = (

@@ -5,11 +5,9 @@ import argparse
 import shlex
 import threading
 
-from testing.demos.mysql.mysql_truth import create_triggers
-
-# isort: split
 # Importing mysql_truth has put these on the path.
 from testing.demos import workload
+from testing.demos.mysql.mysql_truth import create_triggers
 from testing.support.postgres import Session
 
 # Without gap locks, the writers wait for each other only on the rows that they share.

@@ -9,7 +9,6 @@ from testing.demos.replicate.engines import Engine
 from testing.demos.replicate.shop import TOTAL, Copy
 from testing.demos.replicate.transactions import Planner
 
-# isort: split
 # Importing engines has put this on the path.
 from testing.support.postgres import Session
 

@@ -6,11 +6,9 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from testing.support.mysql import Database
-
-# isort: split
 # Importing database has put these on the path.
 from testing.support import processes
+from testing.support.mysql import Database
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE, Postgres, Session
 
 

@@ -9,13 +9,11 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any
 
-from testing.demos.replicate.engines import Engine
-from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication
-
-# isort: split
 # Importing engines has put these on the path.
 from testing.demos.demo import NAME, say
 from testing.demos.oracle.oracle_truth import read_lines, read_tables, write_books
+from testing.demos.replicate.engines import Engine
+from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication
 from testing.support import processes
 from testing.support.oracle_database import Database, build
 

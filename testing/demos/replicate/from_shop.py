@@ -3,16 +3,14 @@
 import subprocess
 from contextlib import suppress
 
+# Importing engines has put these on the path.
+from testing.demos.collect import end_of
+from testing.demos.demo import NAME, detail, say
 from testing.demos.replicate import shop
 from testing.demos.replicate.clients import Reader, Writer
 from testing.demos.replicate.engines import Engine
 from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication
 from testing.demos.replicate.transactions import AUDITED_AFTER, DURING_SNAPSHOT, Planner
-
-# isort: split
-# Importing engines has put these on the path.
-from testing.demos.collect import end_of
-from testing.demos.demo import NAME, detail, say
 from testing.support.postgres import DATABASE
 from testing.support.server import build
 

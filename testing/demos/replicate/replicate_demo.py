@@ -20,14 +20,12 @@ import os
 import sys
 from pathlib import Path
 
+# Importing engines has put this on the path.
+from testing.demos.demo import play
 from testing.demos.replicate.engines import Engine, MySqlEngine, PostgresEngine
 from testing.demos.replicate.from_oracle import FromOracle
 from testing.demos.replicate.from_shop import FromShop
 from testing.demos.replicate.replication import Replication
-
-# isort: split
-# Importing engines has put this on the path.
-from testing.demos.demo import play
 
 SOURCE, TARGET = os.environ.get("FROM", "postgres"), os.environ.get("TO", "postgres")
 PAIRS = [*((a, b) for a in ("postgres", "mysql") for b in ("postgres", "mysql")), ("oracle", "postgres")]

@@ -12,13 +12,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from testing.demos.replicate.engines import Engine
-
-# isort: split
 # Importing engines has put these on the path.
 from testing.demos.collect import list_trail
 from testing.demos.compare import count_reappended
 from testing.demos.demo import NAME, detail, say, see_console
+from testing.demos.replicate.engines import Engine
 from testing.support import kafka, processes
 from testing.support.server import Server
 

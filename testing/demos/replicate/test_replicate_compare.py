@@ -1,5 +1,7 @@
 """Tests that each kind of fault raises its own counter of the comparator, and no other."""
 
+# suite: part=replicate-comparator static
+
 import contextlib
 import copy
 import io

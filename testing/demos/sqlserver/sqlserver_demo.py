@@ -7,16 +7,14 @@ import time
 from pathlib import Path
 from typing import Any
 
-from testing.demos.sqlserver import sqlserver_truth
-from testing.support.sqlserver_database import Address, Double, Session, restart_with_packages
-
-# isort: split
 # Importing sqlserver_database has put these on the path.
 from testing.demos.collect import CAPTURED, list_trail
 from testing.demos.demo import BIG_TABLE, CUSTOMERS, NAME, ORDERS, Demo, detail, play, say
 from testing.demos.killer import Killer
+from testing.demos.sqlserver import sqlserver_truth
 from testing.support import processes
 from testing.support.postgres import DATABASE
+from testing.support.sqlserver_database import Address, Double, Session, restart_with_packages
 
 HERE = Path(__file__).resolve().parent
 FAREWELL = """

@@ -5,13 +5,11 @@ from collections.abc import Iterable
 from itertools import groupby
 from pathlib import Path
 
-from testing.support.sqlserver_database import Session
-
-# isort: split
 # Importing sqlserver_database has put these on the path.
 from testing.demos.collect import CAPTURED
 from testing.demos.source import Change, Transaction
 from testing.demos.tables import Table, cell, copy_rows, read_final
+from testing.support.sqlserver_database import Session
 
 # The comparator knows types by their PostgreSQL names.
 TYPES = {"int": "integer", "float": "double precision", "bit": "boolean"}

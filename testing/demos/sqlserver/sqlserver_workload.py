@@ -6,12 +6,10 @@ import re
 import threading
 from typing import Any
 
-from testing.support.sqlserver_database import Address, Session
-
-# isort: split
 # Importing sqlserver_database has put these on the path.
 from testing.demos import workload
 from testing.support.postgres import DATABASE
+from testing.support.sqlserver_database import Address, Session
 
 WORDS = {
     "BEGIN;": "BEGIN TRAN;",

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Lints and type-checks the console's script with the tools and settings of the TypeScript client."""
 
+# suite: part=console-script static needs= packages=
+
 import json
 import shutil
 import subprocess

@@ -1,5 +1,7 @@
 """Runs the documentation's browser sample, and with it the TypeScript client, in headless Chromium."""
 
+# suite: part=browser needs=chromium
+
 import json
 import os
 import re

@@ -1,5 +1,7 @@
 """What the libraries make of messages."""
 
+# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
+
 from decimal import Decimal
 
 from testing.e2e.libraries.driver import in_each

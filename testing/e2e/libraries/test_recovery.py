@@ -1,5 +1,7 @@
 """When the libraries connect again, and where they begin."""
 
+# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
+
 import threading
 import time
 import unittest

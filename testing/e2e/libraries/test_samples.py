@@ -1,5 +1,7 @@
 """Runs the documentation's samples and the examples through snapshots, a server restart and a purged position."""
 
+# suite: part=samples
+
 import json
 import re
 import socket

@@ -1,5 +1,7 @@
 """The libraries on the real server and real stores."""
 
+# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
+
 import base64
 import os
 import unittest

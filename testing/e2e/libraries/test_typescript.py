@@ -1,5 +1,7 @@
 """Checks that apply only to the TypeScript client. Building it also runs Biome and the compiler."""
 
+# suite: part=node18 only=typescript env=HW_NODE=18 full repeat
+
 import json
 import unittest
 

@@ -3,6 +3,8 @@
 PostgreSQL and MariaDB are real. Oracle and ServiceNow are SIMULATED. All tests share one server that requires a login.
 """
 
+# suite: part=offset-moves
+
 import json
 import os
 import re

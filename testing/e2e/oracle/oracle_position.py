@@ -4,6 +4,8 @@
 The source writes exactly once, so the trail must hold each change once, and those from the page's SCN on once more.
 """
 
+# suite: part=oracle-position
+
 import contextlib
 import json
 import os

@@ -4,6 +4,8 @@
 It writes exactly once, so no row may be read twice; and the records, applied by key, must be the tables.
 """
 
+# suite: part=oracle-snapshot
+
 import json
 import subprocess
 import tempfile

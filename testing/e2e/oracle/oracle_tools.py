@@ -4,6 +4,8 @@
 What needs logs that are gone is tried in crates/oracle/tests/oracle/connector/operator_actions.rs, where they can be taken away.
 """
 
+# suite: part=oracle-tools
+
 import json
 import pathlib
 import subprocess

@@ -4,6 +4,8 @@ Their SQL, settings and commands run against a real PostgreSQL and the real bina
 replaced. The image is not built, and nothing here tests Docker's networks, volumes or base images.
 """
 
+# suite: part=docker
+
 import json
 import os
 import re
@@ -12,11 +14,10 @@ import signal
 import tomllib
 
 from testing.e2e.packaging.sandbox import BUILT, Sandbox
-from testing.support.paths import REPOSITORY
 
-# isort: split
 # Importing sandbox has put this on the path.
 from testing.support.packages import python_with, run
+from testing.support.paths import REPOSITORY
 
 BINARY = BUILT / "highwater"
 DOCKERFILE = (REPOSITORY / "Dockerfile").read_text().replace("\\\n", " ")

@@ -3,6 +3,8 @@
 The clients are built from copies, so nothing is written to the source tree or shared with other parts.
 """
 
+# suite: part=install
+
 import json
 import shutil
 import sys
@@ -10,12 +12,11 @@ import zipfile
 from pathlib import Path
 
 from testing.e2e.packaging.sandbox import BUILT, Sandbox
-from testing.support.paths import REPOSITORY
 
-# isort: split
 # Importing sandbox has put these on the path.
 from testing.support import npm_package
 from testing.support.packages import prepared, python_with, run
+from testing.support.paths import REPOSITORY
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD
 
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]

@@ -1,5 +1,7 @@
 """Checks that each error code that stops a pipeline has a remedy test, and tests the reader of remedies."""
 
+# suite: part=remedies/coverage static
+
 import re
 import tomllib
 import unittest

@@ -1,5 +1,7 @@
 """Errors of the HTTP sink."""
 
+# suite: full
+
 import re
 from unittest import mock
 

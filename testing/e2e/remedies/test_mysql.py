@@ -3,16 +3,16 @@
 The tests of a class share one MariaDB. Each has its own database, which is named after the test.
 """
 
+# suite: part=remedies/mysql-setup only=.Setup. full
+
 import json
 import socket
 from pathlib import Path
 from typing import Any, ClassVar
 
-from testing.support.pipeline_test import PipelineTest, Settings
-
-# isort: split
 from testing.simulators.registry import Registry
 from testing.support.mysql import CAPTURE, CAPTURE_PASSWORD, Database
+from testing.support.pipeline_test import PipelineTest, Settings
 
 
 class MysqlTest(PipelineTest):

@@ -1,15 +1,15 @@
 """Errors of the Oracle source, against a simulated database that keeps committing."""
 
+# suite: full
+
 import json
 import re
 from typing import Any
 
-from testing.support.pipeline_test import PipelineTest, Settings
-
-# isort: split
 from testing.demos.oracle.oracle_truth import read_lines, write_books
 from testing.support import processes
 from testing.support.oracle_database import Database, build
+from testing.support.pipeline_test import PipelineTest, Settings
 
 BRIEF = {"actions": 600, "actions_per_second": 5000}
 

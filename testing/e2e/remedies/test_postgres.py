@@ -1,5 +1,8 @@
 """Errors of the PostgreSQL source and of its topics. The tests of a class share one PostgreSQL server."""
 
+# Some of the setup errors need PostgreSQL 15, and one occurs only before 17.
+# suite: part=remedies/postgres-setup only=.Setup. postgres=15 full
+
 import json
 
 from testing.support.postgres_source import Cluster, PostgresTest

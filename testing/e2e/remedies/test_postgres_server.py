@@ -1,5 +1,7 @@
 """Errors of the PostgreSQL source that need a server of their own: its settings, its history and TLS."""
 
+# suite: full
+
 from testing.support.postgres_source import Cluster, PostgresTest
 
 

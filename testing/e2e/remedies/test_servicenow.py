@@ -1,11 +1,11 @@
 """Errors of the ServiceNow source and sink, against the simulated instance."""
 
+# suite: full
+
 import json
 import os
 
 from testing.support.pipeline_test import PipelineTest
-
-# isort: split
 from testing.support.servicenow_instance import PASSWORD, Instance, build
 
 

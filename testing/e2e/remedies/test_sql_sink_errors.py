@@ -1,5 +1,7 @@
 """Errors of the SQL sink."""
 
+# suite: part=remedies/sql-sink postgres=15 full
+
 
 from testing.e2e.sql_sink.sink_test import PASSWORD, SinkTest
 

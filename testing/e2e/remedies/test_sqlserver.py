@@ -3,14 +3,15 @@
 The tests of a class share one double. Each has its own database, which is named after the test.
 """
 
+# suite: packages=pymssql==2.4.8,confluent-kafka==2.16.1 full
+
 import json
 import re
-import unittest
 from functools import partial
 from typing import ClassVar
 
 from testing.support.pipeline_test import PipelineTest, Settings
-from testing.support.sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double, restart_with_packages
+from testing.support.sqlserver_database import CAPTURE, CAPTURE_PASSWORD, Double
 
 ENABLE = "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N't', @role_name = NULL"
 DISABLE = "EXEC sys.sp_cdc_disable_table @source_schema = N'dbo', @source_name = N't', @capture_instance = N'dbo_t'"
@@ -211,8 +212,3 @@ class Snapshots(SqlServerTest):
         self.paste(f"highwater offsets set {self.name} --to {moment.isoformat(timespec='milliseconds')}Z --dry-run")
         self.resume()
         self.wait("the change arrives again", lambda: self.operations() == "(r)cc")
-
-
-if __name__ == "__main__":
-    restart_with_packages()
-    unittest.main()

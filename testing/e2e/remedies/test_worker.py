@@ -3,10 +3,8 @@
 import json
 from pathlib import Path
 
-from testing.support.pipeline_test import PipelineTest
-
-# isort: split
 from testing.simulators.registry import Registry
+from testing.support.pipeline_test import PipelineTest
 
 STRINGS = {"key.converter": "StringConverter", "value.converter": "StringConverter", "offset.flush.interval.ms": "100"}
 

@@ -3,11 +3,9 @@
 import json
 from typing import Any, ClassVar
 
+from testing.support.mysql import Database
 from testing.support.pipeline_test import PipelineTest, Settings
 from testing.support.postgres_source import Cluster
-
-# isort: split
-from testing.support.mysql import Database
 
 PASSWORD = "sink-password"
 

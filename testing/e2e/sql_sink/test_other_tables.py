@@ -1,5 +1,9 @@
 """The SQL sink changes only the tables that its records name, and remembers which copies are incomplete."""
 
+# suite: part=sql-sink/postgres
+# suite: part=sql-sink/mariadb only=.MySql.
+# suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat
+
 import json
 
 from testing.e2e.sql_sink.sink_test import SinkTest

@@ -1,12 +1,14 @@
 """The SQL sink against real servers. `Behaviour` runs once for each kind of target."""
 
+# suite: part=sql-sink/postgres
+# suite: part=sql-sink/mariadb only=.MySql.
+# suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat
+
 import json
 import signal
 from pathlib import Path
 
 from testing.e2e.sql_sink.sink_test import SinkTest
-
-# isort: split
 from testing.simulators.registry import Registry
 from testing.support.mysql import Database
 from testing.support.pipeline_test import PipelineTest

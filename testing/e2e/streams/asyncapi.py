@@ -4,6 +4,8 @@
 The real server captures a SIMULATED Oracle, which has DDL, large objects and two redo threads, exactly once.
 """
 
+# suite: part=asyncapi
+
 import json
 import os
 import pathlib

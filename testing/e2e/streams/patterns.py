@@ -6,6 +6,8 @@ is killed once, at a moment drawn from HW_SEED. Then all are killed inside of a 
 through once: so twins that break a pattern are sure to be caught, and the patterns sure to have been tried there.
 """
 
+# suite: part=patterns full
+
 import os
 import random
 import sys

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """The proofs of data streams against the real server: docs/explanation/stream-proofs.md.
 
-Without arguments all run, side by side. With some, they are those of unittest: `proofs.py -v testing.e2e.streams.conformance -k utf8`.
-`proofs.py generated` is `make compat-streams`.
+Without arguments all run, side by side. With some, they are those of unittest, such as `-v conformance -k utf8`.
+The argument `generated` is `make compat-streams`.
 """
+
+# suite: part=streams full alone
 
 import os
 import subprocess
@@ -42,7 +44,9 @@ def main():
     if sys.argv[1:] == ["generated"]:
         sys.exit(python("-m", "testing.e2e.streams.generated").returncode)
     if sys.argv[1:]:
-        sys.exit(python("-m", "unittest", *sys.argv[1:]).returncode)
+        files = {name for names in ROUNDS for name in names}
+        arguments = [f"testing.e2e.streams.{word}" if word.partition(".")[0] in files else word for word in sys.argv[1:]]
+        sys.exit(python("-m", "unittest", *arguments).returncode)
     packages.python_with(PACKAGES)
     with ThreadPoolExecutor(AT_ONCE) as pool:
         failed = [name for names in ROUNDS for name, passed in zip(names, pool.map(prove, names)) if not passed]

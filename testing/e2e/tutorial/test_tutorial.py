@@ -1,5 +1,7 @@
 """How the tutorial is read, and what its texts stand for."""
 
+# suite: part=docs static
+
 import unittest
 
 from testing.e2e.tutorial import tutorial

@@ -6,6 +6,8 @@ Free ports and the throw-away PostgreSQL come in by the environment variables th
 offers. In the text, `…` stands for anything, a line of it alone for any number of lines.
 """
 
+# suite: part=tutorial
+
 import os
 import re
 import signal

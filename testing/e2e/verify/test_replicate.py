@@ -1,5 +1,8 @@
 """Runs `highwater replicate` against real databases, and the commands that it prints."""
 
+# suite: part=verify only=postgres_to_mysql,own_target
+# suite: part=replicate-command full
+
 import itertools
 import json
 import os
@@ -13,8 +16,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from testing.e2e.verify.engines import ENVIRONMENT, PASSWORD, TIMEOUT, Schema, binary, mysql_server
-
-# isort: split
 from testing.e2e.verify.test_verify import TYPES, of
 from testing.support import processes
 from testing.support.kafka import Embedded

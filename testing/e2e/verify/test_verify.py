@@ -1,5 +1,8 @@
 """Runs `highwater verify` on real servers, in each combination of engines, with differences that the tests make."""
 
+# suite: part=verify
+# suite: part=verify-mysql-8.4 mysql=8.4 full repeat
+
 import itertools
 import json
 import math

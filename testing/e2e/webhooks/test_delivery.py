@@ -18,10 +18,8 @@ from unittest import mock
 
 from standardwebhooks import Webhook, WebhookVerificationError
 
-from testing.support.http_sink import SECRET, HttpSinkTest, Receiver, Request, Response
-
-# isort: split
 from testing.support import processes
+from testing.support.http_sink import SECRET, HttpSinkTest, Receiver, Request, Response
 from testing.support.paths import REPOSITORY
 from testing.support.server import RestError
 

@@ -16,8 +16,6 @@ from typing import Any, ClassVar
 
 from testing.support.http_sink import HttpSinkTest, Request, Response
 from testing.support.postgres_source import Cluster
-
-# isort: split
 from testing.support.servicenow_instance import Instance, build
 
 ROWS = 6

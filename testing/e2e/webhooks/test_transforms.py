@@ -5,8 +5,6 @@ from typing import ClassVar
 
 from testing.support.http_sink import HttpSinkTest
 from testing.support.postgres_source import Cluster
-
-# isort: split
 from testing.support.server import RestError
 
 CARD = "4111-1111"

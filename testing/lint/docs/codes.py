@@ -6,6 +6,8 @@ one word), the numbered ones of the Oracle source, and the lower-case codes of d
 NOT_CODES. The pages must be up to date with errors.toml (error_pages.py).
 """
 
+# suite: part=docs
+
 import os
 import re
 import sys

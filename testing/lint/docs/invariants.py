@@ -4,6 +4,8 @@
 A citation is "rule P4", a list such as "rules L1, L2 and P4 to P6", or a table cell that holds only such a list.
 """
 
+# suite: part=docs
+
 import re
 import sys
 from collections.abc import Iterator

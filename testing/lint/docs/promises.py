@@ -4,6 +4,8 @@
 A proof is written `path/of/a/file.rs::name_of_the_test`.
 """
 
+# suite: part=docs
+
 import os
 import re
 import sys

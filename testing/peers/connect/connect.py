@@ -10,6 +10,8 @@ some only; VERBOSE=1 prints every answer; RECORD=file keeps every call with both
 The last line: {"calls":n,"equal":m,"excepted":k,"different":0}
 """
 
+# suite: part=connect full
+
 import json
 import os
 import shutil

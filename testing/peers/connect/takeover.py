@@ -9,6 +9,8 @@ nothing here are taken and told; a connector with a key that is refused fails by
 The last line: {"lines":n,"missing":0,"repeated":0,"in_order":true}
 """
 
+# suite: part=takeover full
+
 import json
 import os
 import subprocess

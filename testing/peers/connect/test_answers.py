@@ -1,5 +1,7 @@
 """The comparison notices what it should, and nothing else."""
 
+# suite: part=connect full
+
 import json
 import unittest
 

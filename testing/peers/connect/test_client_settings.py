@@ -1,5 +1,7 @@
 """The tables of the reference are read as they stand, and what they lack or make up is noticed."""
 
+# suite: part=connect full
+
 import unittest
 
 from testing.peers.connect import client_settings

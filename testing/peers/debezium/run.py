@@ -10,6 +10,9 @@ Environment:
   COMPAT_TIMEOUT=n  seconds to wait for a record before a case fails (default 180)
 """
 
+# suite: part=debezium-short arguments=--short
+# suite: part=debezium full repeat
+
 import argparse
 import json
 import os

@@ -1,5 +1,7 @@
 """The comparison fails for each kind of difference, and normalisation hides only what must differ."""
 
+# suite: part=debezium-comparator static
+
 import copy
 import unittest
 

@@ -10,6 +10,8 @@ Apache Kafka instead, to see whether a program or the server is wrong; the table
 The last line: {"clients":n,"cells":m,"passed":p,"unsupported":u,"skipped":0}
 """
 
+# suite: part=compat full
+
 import json
 import os
 import re

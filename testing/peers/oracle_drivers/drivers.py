@@ -5,6 +5,8 @@ They keep it from merely mirroring the driver in Rust. What the statements mean 
 `testing/simulators/oracle-double/examples/scripted_oracle/script.rs`.
 """
 
+# suite: part=oracle-drivers full
+
 import os
 import subprocess
 import sys

@@ -6,6 +6,8 @@ afterwards nothing of the strangers is left: no memory to speak of, no connectio
 SEED chooses what is said; SECONDS how long the slow connections last (60). The last line is JSON.
 """
 
+# suite: part=hostile full alone
+
 import json
 import os
 import re

@@ -1,5 +1,7 @@
 //! Tests of the real binary on Apache Kafka: startup, rejected logins and settings, and the doctor.
 
+// suite: part=apache full
+
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;

@@ -3,6 +3,8 @@
 //!
 //! `HW_CASES` is the number of power losses, at most 500.
 
+// suite: part=kills
+
 mod limits;
 
 use std::collections::BTreeMap;

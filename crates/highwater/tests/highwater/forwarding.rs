@@ -1,6 +1,8 @@
 //! Request forwarding between servers on one Apache Kafka cluster, over mutual TLS with a private
 //! CA. Callers keep their certificate identity, and only servers may act on behalf of others.
 
+// suite: part=apache full
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

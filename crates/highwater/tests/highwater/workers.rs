@@ -2,6 +2,8 @@
 //! suspended for longer than its session timeout. No line may be lost, and no stored offset may go
 //! back. Only lines that no stored offset covered may repeat, and with exactly-once none may.
 
+// suite: part=apache full
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io::Write as _;

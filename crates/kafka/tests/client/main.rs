@@ -1,6 +1,8 @@
 //! Client tests against a scripted broker, librdkafka's three-broker mock, the embedded broker and
 //! Apache Kafka.
 
+// suite: part=apache only=apache full
+
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

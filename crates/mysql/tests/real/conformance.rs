@@ -1,5 +1,7 @@
 //! The source conformance suite, with and without names in the table maps.
 
+// suite: part=conformance
+
 use async_trait::async_trait;
 use highwater_conformance::{
     Change, Database, Options, Outcome, Requests, Routing, Row, Source, TableFilter,

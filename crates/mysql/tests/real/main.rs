@@ -1,5 +1,10 @@
 //! Tests against real servers: MariaDB, or the MySQL release that `MYSQL_RELEASE` names.
 
+// suite: skip=mysql_only::,gtid_mode::
+// suite: part=8.0.33 mysql=8.0.33 skip=mariadb_only:: repeat full
+// suite: part=8.4 mysql=8.4 skip=mariadb_only:: repeat
+// suite: part=9.6 mysql=9.6 skip=mariadb_only:: repeat full
+
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

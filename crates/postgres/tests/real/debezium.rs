@@ -1,6 +1,8 @@
 //! Compares keys, partitions, values and schemas with Debezium's under each of its modes, and
 //! resumes from a Debezium offset (rule R6).
 
+// suite: full
+
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::process::Command;

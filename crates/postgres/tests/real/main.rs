@@ -2,6 +2,11 @@
 //!
 //! The tests share one server; each has its own database, slot and publication.
 
+// suite: part=13 postgres=13 skip=debezium:: repeat full
+// suite: part=15 postgres=15 skip=debezium:: repeat full
+// suite: part=17 postgres=17 skip=debezium:: repeat full
+// suite: part=18 postgres=18 skip=debezium:: repeat full
+
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "these are tests")]
 
 mod changes;

@@ -1,5 +1,7 @@
 """Debezium's Oracle configurations, imported from a stand-in for Kafka Connect."""
 
+# suite: part=oracle-debezium
+
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer

@@ -1,5 +1,7 @@
 """Checks each statement of OSO's page "Offsets and recovery", whose offsets and procedures Highwater supports."""
 
+# suite: part=oracle-recovery
+
 import json
 import subprocess
 from pathlib import Path

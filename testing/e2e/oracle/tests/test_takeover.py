@@ -1,5 +1,7 @@
 """Takes over from a connector whose offset does not list the transactions in its journal."""
 
+# suite: part=oracle-takeover
+
 from testing.e2e.oracle.tests.pipeline import PipelineTest
 from testing.e2e.oracle.tests.test_offsets_and_recovery import changes_of
 

@@ -11,13 +11,10 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from testing.support.sqlserver_database import Address, Double, quoted, text
-
-# isort: split
-# Importing sqlserver_database has put these on the path.
 from testing.e2e.sqlserver.sqlserver_pipeline import TIMEOUT, Connector, embedded_server
 from testing.support import processes
 from testing.support.server import RestError, build
+from testing.support.sqlserver_database import Address, Double, quoted, text
 
 URL = os.environ.get("HW_SQLSERVER_URL", "")
 READER, PASSWORD = f"highwater_test_{secrets.token_hex(4)}", f"Aa1-{secrets.token_hex(12)}"

@@ -1,5 +1,7 @@
 """Order, schema changes, snapshots, and the features that all sources share."""
 
+# suite: part=sqlserver-long only=.Long. full
+
 import json
 import re
 import struct

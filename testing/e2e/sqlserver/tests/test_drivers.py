@@ -4,6 +4,8 @@ The programs in ../drivers get a port, a user and a password. They print the num
 after a timeout, and then each value of the table `types` as the hexadecimal form of its text.
 """
 
+# suite: part=sqlserver-long full
+
 import math
 import os
 import subprocess

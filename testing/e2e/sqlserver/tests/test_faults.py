@@ -1,5 +1,7 @@
 """Lost connections, a stopped capture job, restores, logins and TLS."""
 
+# suite: part=sqlserver-long only=.Long. full
+
 import json
 
 from testing.e2e.sqlserver.sqlserver_pipeline import TIMEOUT

@@ -1,5 +1,7 @@
 """Snapshots of tables that are masked, filtered, locked or sorted unusually."""
 
+# suite: part=sqlserver-long only=.Long. full
+
 from testing.e2e.sqlserver.tests.harness import READER, SourceTest
 
 MASK = "ALTER TABLE t ALTER COLUMN {} ADD MASKED WITH (FUNCTION = 'default()')"

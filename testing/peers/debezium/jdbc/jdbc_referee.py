@@ -9,6 +9,8 @@ Environment:
   CASES=a,b  runs only these cases of jdbc_cases.py
 """
 
+# suite: part=debezium-jdbc full
+
 import argparse
 import json
 import os
@@ -20,14 +22,12 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from testing.demos.replicate.engines import Engine, MySqlEngine, PostgresEngine
-from testing.peers.debezium.jdbc.jdbc_cases import CASES, CHANGES, FORMATS, SETUP, Case
-from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
-
-# isort: split
 # Importing engines has put these on the path.
 from testing.demos.collect import end_of
+from testing.demos.replicate.engines import Engine, MySqlEngine, PostgresEngine
 from testing.peers.debezium.case import JSON
+from testing.peers.debezium.jdbc.jdbc_cases import CASES, CHANGES, FORMATS, SETUP, Case
+from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
 from testing.support import kafka, processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import RestError, Server, build

@@ -11,6 +11,8 @@ Environment:
   COMPAT_TIMEOUT=n  seconds to wait for a record before a case fails (default 180)
 """
 
+# suite: part=debezium-mysql full
+
 import json
 import os
 import shutil

@@ -10,6 +10,8 @@ Environment:
   COMPAT_TIMEOUT=n  seconds to wait for a record (default 180)
 """
 
+# suite: part=debezium-sqlserver full
+
 import json
 import os
 import subprocess

@@ -1,6 +1,8 @@
 //! Compares Highwater with Apache Kafka: both receive identical requests and must return the same
 //! responses. All these tests share one Kafka node.
 
+// suite: full
+
 mod administration;
 mod batches;
 mod client;

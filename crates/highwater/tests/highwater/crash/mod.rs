@@ -5,6 +5,8 @@
 //!
 //! `HW_CASES` is the number of kills, at most 500. `HW_SEED` selects another random sequence.
 
+// suite: part=kills
+
 mod checker;
 mod damage;
 mod idempotent;

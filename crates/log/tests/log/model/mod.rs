@@ -3,6 +3,8 @@
 //!
 //! `HW_CASES` is the number of histories, `HW_SEED` draws others, and `HW_HISTORY` runs a single one.
 
+// suite: background timeout=3600
+
 mod catalog;
 mod client;
 mod compacted;

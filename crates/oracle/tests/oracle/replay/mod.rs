@@ -2,6 +2,8 @@
 //! across all restarts equal each redo thread's committed history, in order. Only unacknowledged
 //! records are repeated.
 
+// suite: background timeout=3600
+
 mod cases;
 mod checker;
 pub(crate) mod corpus;

@@ -1,0 +1,3 @@
+"""Tests the HTTP sink. The Standard Webhooks library verifies its signatures."""
+
+# suite: part=webhooks packages=standardwebhooks==1.4.2

@@ -1,0 +1,3 @@
+"""Static checks of the code and the documentation."""
+
+# suite: part=lint static

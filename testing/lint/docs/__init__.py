@@ -1,0 +1,3 @@
+"""Checks and generates parts of the documentation."""
+
+# suite: part=docs

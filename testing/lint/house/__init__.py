@@ -1,0 +1,3 @@
+"""Checks the crate graph, the sizes of files and functions, and the comments."""
+
+# suite: part=house

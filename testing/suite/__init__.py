@@ -1,0 +1,3 @@
+"""Finds and runs the tests of `make test` and `make test-full`."""
+
+# suite: part=suite static
