@@ -109,6 +109,10 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
+        // A barrier changes no data, but makes the connector query its database.
+        ["highwater", "v1", "connectors", name, "barrier"] if *method == Method::POST => {
+            (Operation::Alter, Target::Connector((*name).to_owned()))
+        }
         _ if looks => (Operation::Describe, Target::Server),
         _ => (Operation::ClusterAction, Target::Server),
     };
@@ -246,6 +250,7 @@ mod tests {
         ("GET", "/highwater/v1/connectors/c/snapshots", View),
         ("POST", "/highwater/v1/connectors/c/snapshots", Admin),
         ("DELETE", "/highwater/v1/connectors/c/snapshots", Admin),
+        ("POST", "/highwater/v1/connectors/c/barrier", Operate),
         ("GET", "/connectors/c/topics", View),
         ("PUT", "/connectors/c/topics/reset", Operate),
         ("OPTIONS", "/connectors/c/offsets", View),

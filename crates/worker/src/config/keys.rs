@@ -170,7 +170,8 @@ const ERROR_KEYS: &[ConfigKey] = &[
         Some("none"),
         Importance::Medium,
         "`none`: the task fails at a record that cannot be converted or transformed, that a sink \
-         reports as bad, or that the PostgreSQL source cannot deliver. `all`: the record is skipped.",
+         reports as bad, or that a PostgreSQL, MySQL or SQL Server source cannot deliver. `all`: the \
+         record is skipped.",
     ),
     ConfigKey::new(
         LOG,

@@ -2,3 +2,4 @@
 
 pub(crate) mod connectors;
 pub(crate) mod kafka;
+mod stale;

@@ -2,6 +2,7 @@
 //! for each connector on this worker. Uses every folder except `rest` and `doctor`.
 
 mod actions;
+mod barrier;
 mod connector_changes;
 mod connector_runner;
 mod error;
@@ -18,6 +19,7 @@ mod state_listener;
 mod transform_check;
 mod validation;
 
+pub(crate) use barrier::{BarrierState, TrailEnd};
 pub(crate) use connector_changes::Put;
 pub(crate) use error::{Refusal, ResourceKind};
 pub(crate) use health::Health;

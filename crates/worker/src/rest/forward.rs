@@ -1,5 +1,5 @@
 //! Forwards requests to the worker that must handle them: changes to the leader, and task restarts
-//! to the task's owner.
+//! and barriers to the task's owner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,7 +95,11 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
     if connector.is_none() && parts.uri.path() != "/connectors" {
         return ForwardTarget::Here;
     }
-    let task = param("task").and_then(|id| id.parse().ok()).zip(connector);
+    // A source that has barriers has one task.
+    let is_barrier =
+        parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/barrier");
+    let task =
+        param("task").and_then(|id| id.parse().ok()).or(is_barrier.then_some(0)).zip(connector);
     let assignment = herder.assignment().clone();
     if let Some((id, name)) = task {
         let work = Work::Task(name, id);

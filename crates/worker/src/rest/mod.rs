@@ -2,6 +2,7 @@
 //! Uses `herder` and the folders below it.
 
 mod actions;
+mod barrier;
 mod config_keys;
 mod connectors;
 mod definitions;
@@ -91,6 +92,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
             snapshots::PATH,
             get(snapshots::progress).post(snapshots::request).delete(snapshots::cancel),
         ),
+        (barrier::PATH, post(barrier::wait)),
         ("/connectors/{connector}/topics", get(topics::list)),
         ("/connectors/{connector}/topics/reset", put(topics::reset)),
     ]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-use super::{moves, schemas, snapshots};
+use super::{barrier, moves, schemas, snapshots};
 
 /// One HTTP method on one path.
 pub(crate) struct Operation {
@@ -281,6 +281,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &[(200, "SnapshotAccepted")],
     )
     .refused(&[404, 409]),
+    operation(
+        "post",
+        barrier::PATH,
+        "Wait until a source has written everything that was committed before the request",
+        &[(200, "Barrier")],
+    )
+    .refused(&[404, 409])
+    .taking("BarrierRequest"),
     operation(
         "get",
         "/connectors/{connector}/topics",

@@ -14,6 +14,7 @@ pub(crate) fn all() -> Value {
         offsets(),
         moves(),
         snapshots(),
+        barriers(),
         plugins(),
         loggers(),
     ] {
@@ -34,6 +35,18 @@ fn snapshots() -> Value {
         "SnapshotRequest": object(json!({ "tables": list(text()), "where": text() }), &["where"]),
         "SnapshotAccepted": object(json!({ "request": text(), "tables": list(text()) }), &["tables"]),
         "SnapshotProgress": object(json!({ "pending_requests": list(text()), "tables": tables }), &[]),
+    })
+}
+
+fn barriers() -> Value {
+    let stale = list(object(json!({ "table": text(), "reason": text() }), &[]));
+    let members = json!({
+        "state": one_of(&["waiting", "reached"]), "barrier": text_or_null(), "activity": text(),
+        "trail": text(), "offset": text(), "stale_tables": stale,
+    });
+    json!({
+        "BarrierRequest": object(json!({ "barrier": text_or_null() }), &["barrier"]),
+        "Barrier": object(members, &["barrier", "activity", "trail", "offset", "stale_tables"]),
     })
 }
 

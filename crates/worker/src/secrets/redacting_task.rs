@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{
     ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkFailure,
-    SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem, SourceTask, Start,
+    SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem, SourceTask, StaleTable, Start,
     TableDescription, TaskStore, TopicPartition,
 };
 
@@ -74,6 +74,20 @@ impl SourceTask for Redacting<Box<dyn SourceTask>> {
 
     fn awaits_commit(&self) -> bool {
         self.inner.awaits_commit()
+    }
+
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        let redacted =
+            |stale: StaleTable| StaleTable { reason: self.redactor.text(&stale.reason), ..stale };
+        self.inner.stale_tables().into_iter().map(redacted).collect()
+    }
+
+    fn request_barrier(&mut self) -> bool {
+        self.inner.request_barrier()
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        self.inner.has_passed_barrier()
     }
 
     fn hold(&self) -> Option<Hold> {

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset};
+use highwater_connector::{ConnectorError, Fact, Generation, Hold, SourceOffset, StaleTable};
 use highwater_transforms::Chain;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use super::barriers::Barriers;
 use super::blocked::Blocked;
 use super::remote::RemoteStatus;
 use super::stall::StallDetector;
@@ -189,6 +190,10 @@ pub(crate) struct Status {
     pub(crate) transforms: Vec<Arc<Chain>>,
     /// The figures behind `activity`, as named values.
     pub(crate) facts: Vec<Fact>,
+    /// The tables whose consumers have a wrong copy. They stay listed while the task is not running.
+    pub(crate) stale_tables: Vec<StaleTable>,
+    /// The barriers that callers are waiting for.
+    pub(crate) barriers: Barriers,
     /// The data that the source retains for the connector or task. `None` before the first query.
     pub(crate) held: Option<Held>,
     /// The time at which the current state was entered.
@@ -222,6 +227,8 @@ impl Status {
             unconfirmed_since: None,
             transforms: Vec::new(),
             facts: Vec::new(),
+            stale_tables: Vec::new(),
+            barriers: Barriers::new(),
             held: None,
             since: Timestamp::now(),
             last_record: None,
@@ -266,7 +273,7 @@ impl Status {
     }
 
     /// Returns the activity sentence, extended by any blocking condition and repeated restarts.
-    fn says(&self) -> String {
+    pub(crate) fn says(&self) -> String {
         let restarts = self.restarts.as_ref().filter(|it| it.count > 1 && self.error.is_none());
         let restarts = restarts.map(|Restarts { count, error }| {
             format!("restarted {count} times in a row, last after {}: {}", error.code, error.what)
@@ -308,6 +315,10 @@ impl Status {
             ("unconfirmed_since", self.unconfirmed_since.map(|time| json!(time.to_string()))),
             ("restarts", self.restarts.as_ref().map(|it| json!(it.count))),
             ("facts", (!facts.is_empty()).then(|| facts_json(&facts))),
+            (
+                "stale_tables",
+                (!self.stale_tables.is_empty()).then(|| stale_json(&self.stale_tables)),
+            ),
             ("hold", self.held.as_ref().map(Held::json)),
         ];
         if let Value::Object(object) = &mut ours {
@@ -317,6 +328,11 @@ impl Status {
         }
         ours
     }
+}
+
+/// Returns each table's `table` and `reason` as JSON.
+pub(crate) fn stale_json(tables: &[StaleTable]) -> Value {
+    tables.iter().map(|stale| json!({ "table": stale.table, "reason": stale.reason })).collect()
 }
 
 /// Returns an error's `code`, `what`, `kept` and `do` as JSON (rule U3).

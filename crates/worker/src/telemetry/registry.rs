@@ -138,7 +138,7 @@ fn seconds(millis: Option<i64>) -> Option<f64> {
 
 use Shows::{Commits, Counter, Gauge, SinkCounter, SourceCounter};
 
-const FAMILIES: [Family; 21] = [
+const FAMILIES: [Family; 22] = [
     Family(
         "highwater_source_records_total",
         SourceCounter(|meter| meter.records.get()),
@@ -153,6 +153,12 @@ const FAMILIES: [Family; 21] = [
         "highwater_source_batches_total",
         SourceCounter(|meter| meter.batches.get()),
         "Source polls that returned records, by connector and task",
+    ),
+    Family(
+        "highwater_source_stale_tables",
+        Gauge(|meter| meter.stale_tables.get().map(|tables| tables as f64)),
+        "Tables whose consumers have a wrong copy until a snapshot is requested, by connector and task; absent \
+         until the task has run",
     ),
     Family(
         "highwater_sink_records_total",

@@ -143,6 +143,8 @@ pub(crate) struct TaskMetrics {
     pub(crate) measured: Level,
     /// The task's lag, in milliseconds.
     pub(crate) lag: Level,
+    /// The number of a source's stale tables when its task last ran.
+    pub(crate) stale_tables: Level,
     pub(crate) commits: Commits,
     pub(crate) commit_failures: Count,
     /// Runs of the task that ended with an error.

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::error::http_error;
+use crate::output::items;
 use assessment::{ConnectorAssessment, State as Health};
 use history::{History, Sample};
 use log_status::LogStatus;
@@ -159,6 +160,9 @@ impl Overview {
         let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
         let behind = assessment::facts(connector, "behind_bytes").next().filter(|_| is_reading);
         let warnings = assessment::facts(connector, "warnings").flat_map(str::lines);
+        let tasks = items(&connector.status["tasks"]).iter();
+        let stale: Vec<_> =
+            tasks.flat_map(|task| items(&task["highwater"]["stale_tables"])).collect();
         let entry = json!({
             "name": connector.name,
             "type": connector.status["type"],
@@ -167,9 +171,10 @@ impl Overview {
             "sentence": verdict.sentence,
             "at_rest": matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
             "since": verdict.since,
-            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true,
+            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true || !stale.is_empty(),
             "error": verdict.error,
             "warnings": warnings.collect::<Vec<_>>(),
+            "stale_tables": stale,
             "rate": trend.and_then(|it| it.rate),
             "lag_seconds": sample.lag_seconds,
             "lag_bytes": behind.or(hold["facts"]["behind_bytes"].as_str()),

@@ -1,6 +1,7 @@
 //! A source task. `startup` reads the stored offset, `poll_loop` polls the source, `record_writer`
 //! sends records, and `offset_tracker` decides what can be stored. Uses neither `sink` nor `runner`.
 
+mod barrier;
 mod convert;
 pub(crate) mod offset_tracker;
 mod outgoing;

@@ -95,6 +95,8 @@ pub(crate) struct OffsetTracker {
     /// The topic whose entry is never dropped from the `hw.tail` header when the header is
     /// shortened.
     pinned: Option<String>,
+    /// The offset after the pinned topic's last record in any `hw.tail` so far.
+    pinned_end: Option<i64>,
     /// The `hw.tail` of the newest offset record, repeated by offset-only writes.
     tail: Tail,
     stored_at: Instant,
@@ -115,6 +117,7 @@ impl OffsetTracker {
             newest: None,
             touched: HashMap::new(),
             pinned: None,
+            pinned_end: None,
             tail,
             stored_at: now,
             commit_time_us: None,
@@ -124,6 +127,11 @@ impl OffsetTracker {
     /// Keeps this topic's entry when the `hw.tail` header is shortened.
     pub(crate) fn pin(&mut self, topic: &str) {
         self.pinned = Some(topic.to_owned());
+    }
+
+    /// Returns the offset after the pinned topic's last record that an offset record covers.
+    pub(crate) const fn pinned_end(&self) -> Option<i64> {
+        self.pinned_end
     }
 
     /// Notes that a record was passed to the writer as number `sequence`.
@@ -250,6 +258,9 @@ impl OffsetTracker {
         }
         // A tail that an earlier release stored may be too long as well.
         shorten(&mut self.tail, self.pinned.as_deref());
+        let Tail(entries) = &self.tail;
+        let pinned = entries.iter().find(|entry| Some(&entry.topic) == self.pinned.as_ref());
+        self.pinned_end = pinned.map(|entry| entry.offset + 1).or(self.pinned_end);
         Pending { offset, tail: self.tail.clone() }
     }
 

@@ -16,6 +16,7 @@ use highwater_transforms::Record;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
+use super::barrier::BarrierPhase;
 use super::convert::{Attempts, Outcome, SourceConverter};
 use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
@@ -49,6 +50,9 @@ pub(crate) struct Running {
     pub(crate) name: String,
     pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) unreported: Unreported,
+    pub(crate) barrier: BarrierPhase,
+    /// Whether this loop is the whole task. Otherwise the task adds up its readers' gauges.
+    pub(crate) is_only_reader: bool,
 }
 
 /// Progress that is not in the status yet, and the time of the last status update.
@@ -116,6 +120,10 @@ impl Running {
             let items = self.task.poll().await?;
             self.send(items).await?;
             self.turn().await?;
+            // A stopping task may have discarded items that a barrier covers.
+            if self.stop.borrow().is_none() {
+                self.advance_barrier().await?;
+            }
         }
         Ok(())
     }
@@ -342,18 +350,25 @@ impl Running {
         Ok(())
     }
 
-    async fn tell(&mut self, position: Option<Arc<dyn Position>>) -> Result<(), ConnectorError> {
+    pub(super) async fn tell(
+        &mut self,
+        position: Option<Arc<dyn Position>>,
+    ) -> Result<(), ConnectorError> {
         match position {
             Some(position) => self.task.committed(position.as_ref()).await,
             None => Ok(()),
         }
     }
 
-    async fn report(&mut self) {
+    pub(super) async fn report(&mut self) {
         let Unreported { acknowledged, .. } = std::mem::take(&mut self.unreported);
         self.unreported.last = Some(Instant::now());
         let (activity, facts) = (self.activity(), self.facts());
         let hold = self.task.hold().map(|hold| hold.of(&self.name));
+        let stale_tables = self.task.stale_tables();
+        if self.is_only_reader {
+            self.meter.stale_tables.set(stale_tables.len().try_into().ok());
+        }
         let stored = self.writer.lock().await.stored().cloned();
         self.status.send_if_modified(|status| {
             if acknowledged > 0 {
@@ -367,8 +382,9 @@ impl Running {
             let changed = news
                 || status.activity != activity
                 || status.facts != facts
+                || status.stale_tables != stale_tables
                 || status.position != stored;
-            (status.activity, status.facts) = (activity, facts);
+            (status.activity, status.facts, status.stale_tables) = (activity, facts, stale_tables);
             if stored.is_some() {
                 status.position = stored;
             }

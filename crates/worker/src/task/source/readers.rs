@@ -25,6 +25,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct Readers {
     running: Vec<Running>,
     stop: watch::Sender<Option<Instant>>,
+    meter: Arc<TaskMetrics>,
 }
 
 impl Readers {
@@ -49,7 +50,10 @@ impl Readers {
                 running.task.stop().await;
             }
         }
-        Ok(Self { running: opened.into_iter().collect::<Result<_, _>>()?, stop })
+        let running =
+            opened.into_iter().map(|reader| Ok(Running { is_only_reader: false, ..reader? }));
+        let running = running.collect::<Result<_, ConnectorError>>()?;
+        Ok(Self { running, stop, meter: Arc::clone(meter) })
     }
 
     /// Runs until told to stop or until one reader fails. The other readers then store what they
@@ -62,9 +66,12 @@ impl Readers {
         mut stopped: StopSignal,
         status: &watch::Sender<Status>,
     ) -> Result<(), ConnectorError> {
-        let Self { running, stop } = self;
+        let Self { running, stop, meter } = self;
         let statuses: Vec<_> = running.iter().map(|reader| reader.status.subscribe()).collect();
-        let report = || status.send_modify(|status| gather(&statuses, status));
+        let report = || {
+            status.send_modify(|status| gather(&statuses, status));
+            meter.stale_tables.set(status.borrow().stale_tables.len().try_into().ok());
+        };
         let stop = &stop;
         let run = |reader: Running| async move {
             let ended = reader.run().await;
@@ -90,6 +97,7 @@ impl Readers {
 /// has no single position.
 fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
     let (mut sentences, mut facts) = (Vec::new(), Vec::<Fact>::new());
+    task.stale_tables.clear();
     for reader in readers {
         let reader = reader.borrow();
         sentences.push(reader.activity.clone());
@@ -102,6 +110,7 @@ fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
                 None => facts.push((name, value.clone())),
             }
         }
+        task.stale_tables.extend_from_slice(&reader.stale_tables);
         task.last_record = task.last_record.max(reader.last_record);
         if reader.stall.silence(Timestamp::now()).is_some() {
             task.stall = reader.stall.clone();

@@ -53,6 +53,8 @@ pub(crate) struct RecordWriter {
     /// Records acknowledged since the last `take_acknowledged`.
     acknowledged: u64,
     stored: Option<SourceOffset>,
+    /// The number of offsets that this run has stored.
+    pub(super) stores: u64,
     stall: StallDetector,
     meter: Arc<TaskMetrics>,
     /// Decides whether rejected rows are skipped. Without it, they stop the task.
@@ -84,6 +86,7 @@ impl RecordWriter {
             headers: HeaderBuffers::default(),
             acknowledged,
             stored,
+            stores: 0,
             stall,
             meter,
             skipper: None,
@@ -440,6 +443,7 @@ impl RecordWriter {
         }
         self.stall.taken(self.tracker.in_flight() > 0);
         self.stored = Some(pending.offset);
+        self.stores += 1;
         Ok(self.tracker.stored(Instant::now().into_std()))
     }
 
@@ -451,6 +455,16 @@ impl RecordWriter {
             boundaries.ended();
         }
         Ok(())
+    }
+
+    /// Returns true if records are sent that only a commit makes visible.
+    pub(crate) fn has_open_transaction(&self) -> bool {
+        matches!(&self.contract, Contract::ExactlyOnce(boundaries) if boundaries.is_open())
+    }
+
+    /// Returns the offset after the last trail record that an offset of this run covers.
+    pub(crate) const fn trail_end(&self) -> Option<i64> {
+        self.tracker.pinned_end()
     }
 
     /// Returns the stall detector, which can be read while the writer is blocked.

@@ -10,6 +10,7 @@ use highwater_connector::{
 use highwater_kafka::Writer;
 use tokio::sync::{Mutex, watch};
 
+use super::barrier::BarrierPhase;
 use super::convert::SourceConverter;
 use super::poll_loop::{Running, Unreported};
 use super::record_writer::{Contract, OffsetSlot, RecordWriter};
@@ -239,5 +240,7 @@ async fn start(
         meter,
         name,
         unreported: Unreported::default(),
+        barrier: BarrierPhase::None,
+        is_only_reader: true,
     })
 }

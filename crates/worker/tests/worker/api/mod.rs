@@ -1,5 +1,6 @@
 //! The REST API: Kafka Connect's routes, offsets, health and secrets.
 
+mod barrier;
 mod health;
 mod rest;
 mod rest_offsets;

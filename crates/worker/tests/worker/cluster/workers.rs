@@ -349,3 +349,26 @@ async fn worker_cannot_join_a_group_of_another_protocol_type() {
     life.api.until_task("a", "RUNNING").await;
     life.worker.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn barrier_is_forwarded_to_the_worker_that_runs_the_task() {
+    let bench = Bench::start(Server::new(5, 7)).await;
+    let all = [sharer(&bench).await, sharer(&bench).await, sharer(&bench).await];
+    let [leader, ..] = &all;
+    let mut owners = std::collections::BTreeSet::new();
+    // New tasks go to the least loaded worker, so a follower soon runs one.
+    for name in ["one", "two", "three", "four"] {
+        let create = async || leader.api.create(name, config(name)).await;
+        while create().await.status == 409 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        owners.extend(workers(&leader.api.until_task(name, "RUNNING").await).into_values());
+        for life in &all {
+            assert_eq!(life.api.barrier(name).await.expect(200)["trail"], name);
+        }
+    }
+    assert!(owners.len() > 1, "{owners:?}");
+    for life in all {
+        life.worker.shutdown().await;
+    }
+}

@@ -242,6 +242,23 @@ impl Api {
         self.call(Method::PUT, path, None).await
     }
 
+    /// Requests a barrier, and returns the first answer that is neither a wait nor a rebalance.
+    pub(crate) async fn barrier(&self, name: &str) -> Answer {
+        let (path, mut ticket) = (format!("/highwater/v1/connectors/{name}/barrier"), Value::Null);
+        let ended = async {
+            loop {
+                let answer =
+                    self.call(Method::POST, &path, Some(json!({ "barrier": ticket }))).await;
+                if answer.body["state"] != "waiting" && answer.status != 409 {
+                    return answer;
+                }
+                ticket = answer.body["barrier"].clone();
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(WAIT_TIMEOUT, ended).await.unwrap()
+    }
+
     pub(crate) async fn create(&self, name: &str, config: Value) -> Answer {
         let body = json!({ "name": name, "config": config });
         self.call(Method::POST, "/connectors", Some(body)).await

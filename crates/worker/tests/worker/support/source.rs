@@ -12,8 +12,8 @@ use highwater_connector::{
     Claim, Column, ColumnStates, Config, ConfigDef, ConfigKey, ConnectorError, ErrorKind,
     ExactlyOnce, Fact, Generation, Hold, Hw, Importance, KeyType, OffsetChange, OffsetDecision,
     OwnRecord, Position, RecordKind, Retention, Routing, SideTopic, SourceConnector, SourceItem,
-    SourceOffset, SourcePartition, SourceRecord, SourceTask, Start, TableDescription, TaskStore,
-    Topics, Writers, schema_topic,
+    SourceOffset, SourcePartition, SourceRecord, SourceTask, StaleTable, Start, TableDescription,
+    TaskStore, Topics, Writers, schema_topic,
 };
 use highwater_kafka::Reader;
 use serde_json::json;
@@ -129,6 +129,10 @@ pub(crate) struct State {
     pub(crate) has_own_error_handling: bool,
     /// The facts that its tasks report.
     pub(crate) facts: Vec<Fact>,
+    /// The stale tables that its tasks report.
+    pub(crate) stale_tables: Vec<StaleTable>,
+    /// Whether the source lacks barriers.
+    pub(crate) lacks_barriers: bool,
 }
 
 /// The fake source system.
@@ -364,6 +368,7 @@ impl SourceConnector for Fake {
             at: EventPosition::default(),
             describe: false,
             journals: true,
+            barrier: None,
         }))
     }
 }
@@ -379,6 +384,8 @@ struct FakeTask {
     at: EventPosition,
     describe: bool,
     journals: bool,
+    /// The end of the history when a barrier was last requested.
+    barrier: Option<EventPosition>,
 }
 
 impl FakeTask {
@@ -586,6 +593,19 @@ impl SourceTask for FakeTask {
 
     async fn stop(&mut self) {
         self.server.stops.pass().await;
+    }
+
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        self.server.state().stale_tables.clone()
+    }
+
+    fn request_barrier(&mut self) -> bool {
+        self.barrier = Some(self.server.end());
+        !self.server.state().lacks_barriers
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        self.barrier.is_some_and(|end| self.at >= end)
     }
 
     fn facts(&self) -> Vec<Fact> {

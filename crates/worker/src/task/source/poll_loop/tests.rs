@@ -147,6 +147,8 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         name: "shop".to_owned(),
         meter: Arc::default(),
         unreported: Unreported::default(),
+        barrier: BarrierPhase::None,
+        is_only_reader: true,
     };
     Bench { writer, told, stop, running }
 }

@@ -1,0 +1,52 @@
+//! The finding for tables whose consumers have a wrong copy.
+
+use highwater_connector::text::shell_word;
+use highwater_connector::{CONNECTOR_NAME, Finding, Severity, StaleTable};
+use serde_json::Value;
+
+use crate::herder::Herder;
+use crate::status::State;
+
+/// Maximum number of tables listed in the finding.
+const NAMED: usize = 10;
+
+/// Reports a connector's stale tables. A task that does not run here is represented by its stored
+/// snapshot report.
+pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
+    let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
+    let is_running = tasks.values().any(|task| task.state == State::Running);
+    let mut stale: Vec<_> = tasks.into_values().flat_map(|task| task.stale_tables).collect();
+    if stale.is_empty() && !is_running {
+        stale = reported(&herder.report(name, "snapshot").await.ok()?);
+    }
+    finding(&stale)
+}
+
+fn reported(report: &Value) -> Vec<StaleTable> {
+    let entries = report["tables"].as_array().into_iter().flatten();
+    let stale = entries.filter(|entry| entry["state"] == "stale");
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    stale
+        .map(|entry| StaleTable { table: text(&entry["table"]), reason: text(&entry["reason"]) })
+        .collect()
+}
+
+fn finding(stale: &[StaleTable]) -> Option<Finding> {
+    let named = &stale[..stale.len().min(NAMED)];
+    let sentence =
+        |StaleTable { table, reason }: &StaleTable| format!("{table} is stale: {reason}");
+    let mut sentences: Vec<_> = named.iter().map(sentence).collect();
+    sentences.extend(
+        (stale.len() > NAMED).then(|| format!("{} more tables are stale", stale.len() - NAMED)),
+    );
+    let tables: Vec<_> = named.iter().map(|stale| shell_word(&stale.table)).collect();
+    (!stale.is_empty()).then(|| {
+        Finding::new(
+            Severity::Warning,
+            "TABLE_STALE",
+            sentences.join("; "),
+            "consumers' copies differ from the source until a snapshot of the whole table completes",
+            format!("highwater snapshot {CONNECTOR_NAME} {}", tables.join(" ")),
+        )
+    })
+}

@@ -1,0 +1,129 @@
+//! The barriers that callers have requested of one source task, and how far the task has got.
+//!
+//! The state outlives a run of the task, so a restarted task takes up an unfinished barrier. It is
+//! not stored: a caller whose ticket is unknown gets a later barrier, which covers the earlier one.
+
+use std::sync::Arc;
+
+use highwater_connector::StaleTable;
+use tokio::sync::watch;
+
+/// The result of a barrier.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum BarrierEnd {
+    /// The log has acknowledged everything that the barrier covers.
+    Passed {
+        /// The offset after the last record that this run has written to its trail, if any.
+        trail_end: Option<i64>,
+        stale_tables: Vec<StaleTable>,
+    },
+    /// The source has no barriers.
+    Unsupported,
+}
+
+#[derive(Debug)]
+struct Progress {
+    /// A random number that tells this task's tickets from those of other tasks and servers.
+    issuer: u64,
+    /// The number of the newest request. Requests count from 1.
+    requested: u64,
+    /// The number of the newest request that `end` answers.
+    answered: u64,
+    end: Option<BarrierEnd>,
+}
+
+/// A caller's place among the requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Ticket {
+    issuer: u64,
+    number: u64,
+}
+
+impl Ticket {
+    /// Reads the text that `Display` writes.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (issuer, number) = text.split_once('-')?;
+        Some(Self { issuer: u64::from_str_radix(issuer, 16).ok()?, number: number.parse().ok()? })
+    }
+}
+
+impl std::fmt::Display for Ticket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}-{}", self.issuer, self.number)
+    }
+}
+
+/// The barriers of a task. Clones share their state.
+#[derive(Clone, Debug)]
+pub(crate) struct Barriers(Arc<watch::Sender<Progress>>);
+
+impl Barriers {
+    pub(crate) fn new() -> Self {
+        let progress = Progress { issuer: rand::random(), requested: 0, answered: 0, end: None };
+        Self(Arc::new(watch::Sender::new(progress)))
+    }
+
+    /// Returns `earlier` if this task issued it, and otherwise requests a new barrier.
+    pub(crate) fn request(&self, earlier: Option<Ticket>) -> Ticket {
+        let mut ticket = Ticket { issuer: 0, number: 0 };
+        self.0.send_modify(|progress| {
+            let is_known = |ticket: &Ticket| {
+                ticket.issuer == progress.issuer
+                    && (1..=progress.requested).contains(&ticket.number)
+            };
+            ticket = earlier.filter(is_known).unwrap_or_else(|| {
+                progress.requested += 1;
+                Ticket { issuer: progress.issuer, number: progress.requested }
+            });
+        });
+        ticket
+    }
+
+    /// Returns the number of the newest request, unless it is answered. A barrier that begins now
+    /// answers all requests up to that one.
+    pub(crate) fn unanswered(&self) -> Option<u64> {
+        let progress = self.0.borrow();
+        (progress.requested > progress.answered).then_some(progress.requested)
+    }
+
+    /// Answers all requests up to `number`.
+    pub(crate) fn answer(&self, number: u64, end: BarrierEnd) {
+        self.0.send_modify(|progress| (progress.answered, progress.end) = (number, Some(end)));
+    }
+
+    /// Waits for the answer to a ticket of this task.
+    pub(crate) async fn end_of(&self, ticket: Ticket) -> Option<BarrierEnd> {
+        let mut changes = self.0.subscribe();
+        changes.wait_for(|progress| progress.answered >= ticket.number).await.ok()?.end.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_barrier_that_began_earlier_does_not_answer_a_request() {
+        let barriers = Barriers::new();
+        let first = barriers.request(None);
+        let begun = barriers.unanswered().unwrap();
+        let second = barriers.request(None);
+        barriers.answer(begun, BarrierEnd::Unsupported);
+        assert!(barriers.end_of(first).now_or_never().is_some());
+        assert!(barriers.end_of(second).now_or_never().is_none());
+        assert_eq!(barriers.unanswered(), Some(2));
+    }
+
+    #[test]
+    fn a_ticket_of_another_task_begins_a_new_barrier() {
+        let (barriers, other) = (Barriers::new(), Barriers::new());
+        let own = barriers.request(None);
+        barriers.answer(1, BarrierEnd::Unsupported);
+        assert_eq!(barriers.request(Ticket::parse(&own.to_string())), own);
+        assert_eq!(barriers.unanswered(), None);
+        let renewed = barriers.request(Some(other.request(None)));
+        assert!(barriers.end_of(renewed).now_or_never().is_none());
+    }
+}

@@ -1,0 +1,67 @@
+//! Passes barrier requests to a source task, and answers them once its records are in the log.
+
+use highwater_connector::ConnectorError;
+
+use super::poll_loop::Running;
+use crate::status::BarrierEnd;
+
+/// The barrier that a run of a task is working on. `request` is the newest request that it answers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum BarrierPhase {
+    #[default]
+    None,
+    /// The source has yet to return everything that the barrier covers.
+    Reading { request: u64 },
+    /// Those records are sent. `stores` is the number of offsets that had been stored by then.
+    Sent { request: u64, stores: u64 },
+}
+
+impl Running {
+    /// Takes the next step of a barrier, if one is requested. Call it only after all items of a poll
+    /// have been sent.
+    pub(super) async fn advance_barrier(&mut self) -> Result<(), ConnectorError> {
+        if let BarrierPhase::Reading { request } = self.barrier
+            && self.task.has_passed_barrier()
+        {
+            self.barrier = BarrierPhase::Sent { request, stores: self.writer.lock().await.stores };
+        }
+        if let BarrierPhase::Sent { request, stores } = self.barrier {
+            self.end_barrier(request, stores).await?;
+        }
+        if self.barrier == BarrierPhase::None {
+            let barriers = self.status.borrow().barriers.clone();
+            match barriers.unanswered() {
+                Some(request) if self.task.request_barrier() => {
+                    self.barrier = BarrierPhase::Reading { request };
+                }
+                Some(request) => barriers.answer(request, BarrierEnd::Unsupported),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_barrier(&mut self, request: u64, stores: u64) -> Result<(), ConnectorError> {
+        let mut writer = self.writer.lock().await;
+        // A log transaction must not be cut short inside a source transaction. Its own end commits
+        // the barrier's records.
+        let position = match self.in_transaction && writer.has_open_transaction() {
+            true if writer.stores == stores => return Ok(()),
+            true => None,
+            false => {
+                writer.settle().await?;
+                writer.store().await?
+            }
+        };
+        let trail_end = writer.trail_end();
+        drop(writer);
+        self.tell(position).await?;
+        // A caller that reads the status next must find it as current as the answer.
+        self.report().await;
+        let status = self.status.borrow();
+        let stale_tables = status.stale_tables.clone();
+        status.barriers.answer(request, BarrierEnd::Passed { trail_end, stale_tables });
+        self.barrier = BarrierPhase::None;
+        Ok(())
+    }
+}
