@@ -49,6 +49,10 @@ impl SourceConnector for MySqlConnector {
         env!("CARGO_PKG_VERSION")
     }
 
+    fn url_form(&self) -> Option<&'static dyn highwater_connector::UrlForm> {
+        Some(&crate::settings::url::Url)
+    }
+
     fn config(&self) -> &ConfigDef {
         &self.definition
     }

@@ -59,6 +59,10 @@ impl SourceConnector for PostgresConnector {
         env!("CARGO_PKG_VERSION")
     }
 
+    fn url_form(&self) -> Option<&'static dyn highwater_connector::UrlForm> {
+        Some(&crate::settings::url::Url)
+    }
+
     fn config(&self) -> &ConfigDef {
         &self.definition
     }

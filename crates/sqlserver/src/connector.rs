@@ -66,6 +66,10 @@ impl SourceConnector for SqlServerConnector {
         env!("CARGO_PKG_VERSION")
     }
 
+    fn url_form(&self) -> Option<&'static dyn highwater_connector::UrlForm> {
+        Some(&crate::settings::url::Url)
+    }
+
     fn config(&self) -> &ConfigDef {
         &self.definition
     }

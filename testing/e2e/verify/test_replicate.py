@@ -5,64 +5,19 @@
 
 import itertools
 import json
-import os
 import re
 import signal
 import subprocess
-import tempfile
 import threading
-import unittest
 from contextlib import contextmanager
-from pathlib import Path
 
-from testing.e2e.verify.engines import ENVIRONMENT, PASSWORD, TIMEOUT, Schema, binary, mysql_server
+from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary, mysql_server
+from testing.e2e.verify.replicate_test import TABLES, ReplicateTest
 from testing.e2e.verify.test_verify import TYPES, of
 from testing.support import processes
-from testing.support.kafka import Embedded
-from testing.support.server import Server
-
-TABLES = """CREATE TABLE orders (id int PRIMARY KEY, n int, note varchar(20)); CREATE TABLE other (id int PRIMARY KEY);
-    INSERT INTO orders VALUES (1, 0, 'é'), (2, 0, NULL);"""
 
 
-class Replicate(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="hw-replicate.")))
-        http, kafka = processes.free_ports(2)
-        cls.server = Server(str(binary()), cls.folder, Embedded(cls.folder, kafka), http)
-        cls.addClassCleanup(cls.server.stop)
-        cls.server.configure("worker.offset_flush_interval_ms = 100")
-        cls.server.start()
-        cls.environment = ENVIRONMENT | {
-            "PATH": f"{binary().parent}{os.pathsep}{os.environ['PATH']}",
-            "HIGHWATER_URL": f"http://{cls.server.http}",
-            "HIGHWATER_BOOTSTRAP": cls.server.kafka,
-        }
-
-    def shell(self, command, exit_code=0):
-        done = subprocess.run(
-            ["sh", "-c", command], env=self.environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT,
-        )  # fmt: skip
-        self.assertEqual(done.returncode, exit_code, f"{command}\n{done.stdout}")
-        return done.stdout
-
-    def replicate(self, source, target, flags="--until-caught-up", exit_code=0):
-        urls = [it if isinstance(it, str) else it.url() for it in (source, target)]
-        printed = self.shell(f"highwater replicate {urls[0]} {urls[1]} {flags}", exit_code)
-        self.assertNotIn(PASSWORD, printed)
-        return printed
-
-    def paste(self, label, printed, flags=""):
-        command = re.search(rf"^{label} +(.*)", printed, re.MULTILINE)[1]
-        return self.shell(f"PGPASSWORD={PASSWORD} MYSQL_PWD={PASSWORD} {command} {flags}")
-
-    def pair(self, *engines):
-        source, target = (Schema.create(engine) for engine in engines)
-        source.run(TABLES)
-        return source, target
-
+class Replicate(ReplicateTest):
     def assert_nothing_was_created(self, source):
         self.assertEqual([it for it in self.server.rest("GET", "/connectors") if it.split("-")[0] == source.name], [])
         if source.engine == "postgres":

@@ -162,7 +162,8 @@ impl Api {
         }
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
-            && !path.ends_with("/offsets/plan");
+            && !path.ends_with("/offsets/plan")
+            && !path.ends_with("/barrier");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
         let uri = format!("{}{path}", self.url).parse();
         *request.uri_mut() =

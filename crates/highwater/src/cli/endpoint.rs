@@ -71,9 +71,10 @@ impl Endpoint {
             );
         }
         let address = Address::of(&url, environment)?;
-        let (engine, mut keys) = match address {
-            Address::Postgres(_) => (Engine::Postgres, postgres::url_keys(&url, environment)?),
-            Address::MySql(..) => (Engine::MySql, mysql::url_keys(&url, environment)?),
+        let engine = address.engine();
+        let mut keys = match engine {
+            Engine::Postgres => postgres::url_keys(&url, environment)?,
+            Engine::MySql => mysql::url_keys(&url, environment)?,
         };
         keys.entry("database.dbname".to_owned()).or_insert(url.database);
         Ok(Self { role, engine, address, keys })

@@ -13,8 +13,11 @@ use crate::output::{self, Output, items, plain, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time for which `--wait` tolerates a restarting task or an unreported table.
+/// Time for which `--wait` tolerates a restarting task.
 const GRACE: Duration = Duration::from_secs(60);
+
+/// Time for which a running task may have taken a request without reporting its job.
+const REPORT_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliError> {
     let (api, name) = (Api::of(cli)?, &asked.connector);
@@ -36,6 +39,10 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
         return Ok(output::result(cli.output, &report, &progress_text(&report))?);
     }
     let body = json!({ "tables": asked.tables, "where": asked.condition });
+    let earlier = match asked.wait {
+        true => report(&api, name, servicenow.as_ref(), &[]).await?,
+        false => Value::Null,
+    };
     let accepted = match &servicenow {
         Some(source) => source.request(asked).await?,
         None if asked.since.is_some() || asked.until.is_some() => {
@@ -51,7 +58,8 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
             Some(format!(" --{flag} {}", shell_word(value.as_ref()?)))
         };
         let flags: String = flags.into_iter().filter_map(flag).collect();
-        return wait(&api, name, servicenow.as_ref(), (&accepted, &flags), cli.output).await;
+        let request = Request { accepted, earlier, flags, taken: Vec::new() };
+        return wait(&api, name, servicenow.as_ref(), request, cli.output).await;
     }
     let tables: Vec<_> = items(&accepted["tables"]).iter().map(plain).collect();
     let (tables, id) = (tables.join(", "), plain(&accepted["request"]));
@@ -102,34 +110,74 @@ fn progress_text(report: &Value) -> String {
 enum RequestState {
     /// The task has not taken the request, or is still working on it.
     Running,
-    /// The task has taken the request, but the report lacks one of its tables.
-    Unreported,
+    /// The task has taken the request, but reports no job of it for this table.
+    Unreported(String),
     /// Every table has reached a final state. Holds their entries.
     Ended(Vec<Value>),
 }
 
-fn request_state(accepted: &Value, report: &Value) -> RequestState {
-    let id = &accepted["request"];
-    if items(&report["pending_requests"]).contains(id) {
-        return RequestState::Running;
+/// A request that `--wait` follows.
+struct Request {
+    /// The server's answer to the request.
+    accepted: Value,
+    /// The report from just before the request.
+    earlier: Value,
+    /// The flags with which the request is repeated.
+    flags: String,
+    /// The tables for which a report has shown a job of this request.
+    taken: Vec<Value>,
+}
+
+fn is_open(entry: &Value) -> bool {
+    entry["state"] == "waiting" || entry["state"] == "reading"
+}
+
+fn entries<'a>(report: &'a Value, table: &'a Value) -> impl Iterator<Item = &'a Value> {
+    items(&report["tables"]).iter().filter(move |entry| entry["table"] == *table)
+}
+
+impl Request {
+    fn state(&mut self, report: &Value) -> RequestState {
+        let id = &self.accepted["request"];
+        if items(&report["pending_requests"]).contains(id) {
+            return RequestState::Running;
+        }
+        let (mut ended, mut unreported, mut is_running) = (Vec::new(), None, false);
+        for table in items(&self.accepted["tables"]) {
+            let own = entries(report, table).find(|entry| entry["request"] == *id);
+            if own.is_some() && !self.taken.contains(table) {
+                self.taken.push(table.clone());
+            }
+            match own.or_else(|| entries(report, table).next()) {
+                // A report shows only a table's first job, so this request's may be waiting after it.
+                Some(entry) if is_open(entry) => is_running = true,
+                Some(entry) if self.is_own_or_later(entry) => ended.push(entry.clone()),
+                _ => unreported = Some(plain(table)),
+            }
+        }
+        match unreported {
+            _ if is_running => RequestState::Running,
+            Some(table) => RequestState::Unreported(table),
+            None => RequestState::Ended(ended),
+        }
     }
-    // A later request for the same table may have replaced this one's entry.
-    let entry = |table: &Value| {
-        let entries = items(&report["tables"]).iter().filter(|entry| entry["table"] == *table);
-        entries.min_by_key(|entry| entry["request"] != *id).cloned()
-    };
-    let entries: Vec<_> = items(&accepted["tables"]).iter().map(entry).collect();
-    if entries.iter().flatten().any(|it| it["state"] == "waiting" || it["state"] == "reading") {
-        return RequestState::Running;
+
+    /// Returns true if an entry cannot be that of an earlier job. A later job replaces the entry of
+    /// this request's, or the job itself.
+    fn is_own_or_later(&self, entry: &Value) -> bool {
+        let table = &entry["table"];
+        let may_be_earlier = !items(&self.earlier["pending_requests"]).is_empty()
+            || entries(&self.earlier, table)
+                .any(|old| is_open(old) || old["request"] == entry["request"]);
+        self.taken.contains(table) || entry["request"].is_string() && !may_be_earlier
     }
-    entries.into_iter().collect::<Option<_>>().map_or(RequestState::Unreported, RequestState::Ended)
 }
 
 async fn wait(
     api: &Api,
     name: &str,
     servicenow: Option<&Source<'_>>,
-    (accepted, flags): (&Value, &str),
+    mut request: Request,
     format: Output,
 ) -> Result<(), CliError> {
     let (mut progress, mut last_healthy) = (output::Progress::new(), Instant::now());
@@ -137,12 +185,12 @@ async fn wait(
         // The status is read first, so that a snapshot which ends just before a stop counts as done.
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
         let report = report(api, name, servicenow, &[]).await?;
-        let state = request_state(accepted, &report);
+        let state = request.state(&report);
         if let RequestState::Ended(tables) = state {
             progress.end();
-            let result = json!({ "request": accepted["request"], "tables": tables });
+            let result = json!({ "request": request.accepted["request"], "tables": tables });
             output::result(format, &result, &progress_text(&result))?;
-            return failure(name, &tables, flags).map_or(Ok(()), Err);
+            return failure(name, &tables, &request.flags).map_or(Ok(()), Err);
         }
         let parts = [&status["connector"], &status["tasks"][0]].into_iter();
         let states: Vec<_> =
@@ -151,11 +199,16 @@ async fn wait(
         let idle = states.iter().find(|state| *state != "RUNNING");
         if idle.is_none() && state == RequestState::Running {
             last_healthy = Instant::now();
+        } else if let RequestState::Unreported(table) = &state
+            && idle.is_none()
+            && last_healthy.elapsed() > REPORT_GRACE
+        {
+            return Err(dropped(name, table, &request));
         } else if states.iter().any(is_final) || last_healthy.elapsed() > GRACE {
-            let what = match idle {
-                Some(state) => format!("connector {name} is not running: it is {state}"),
-                None => format!("connector {name} does not report all requested tables"),
-            };
+            let what = format!(
+                "connector {name} is not running: it is {}",
+                idle.map_or("restarting", String::as_str)
+            );
             let is_halted = idle.is_some_and(|state| state == "PAUSED" || state == "STOPPED");
             let command = if is_halted { "resume" } else { "show" };
             return Err(incomplete(what)
@@ -186,6 +239,20 @@ fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CliError> {
     Some(error)
 }
 
+fn dropped(name: &str, table: &str, request: &Request) -> CliError {
+    let (id, quoted) = (plain(&request.accepted["request"]), shell_word(name));
+    incomplete(format!(
+        "connector {name} reports no snapshot of {table} for request {id}: the task rejected it, or another request replaced it"
+    ))
+    .kept("the rows that were already delivered")
+    .remedy(format!(
+        "find the cause with highwater connector show {quoted} or in the server's log, then repeat the \
+         request: highwater snapshot {quoted} {}{}",
+        shell_word(table),
+        request.flags
+    ))
+}
+
 fn incomplete(what: String) -> CliError {
     CliError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", what)
 }
@@ -194,12 +261,20 @@ fn incomplete(what: String) -> CliError {
 mod tests {
     use super::*;
 
-    fn state(pending: &[&str], tables: &[(&str, &str, &str)]) -> RequestState {
+    fn report(pending: &[&str], tables: &[(&str, &str, &str)]) -> Value {
         let entry =
             |(table, state, id): &(_, _, _)| json!({"table": table, "state": state, "request": id});
-        let tables: Vec<_> = tables.iter().map(entry).collect();
-        let report = json!({"pending_requests": pending, "tables": tables});
-        request_state(&json!({"request": "2", "tables": ["a"]}), &report)
+        json!({"pending_requests": pending, "tables": tables.iter().map(entry).collect::<Value>()})
+    }
+
+    /// Returns request 2 for table `a`.
+    fn request(earlier: Value) -> Request {
+        let accepted = json!({"request": "2", "tables": ["a"]});
+        Request { accepted, earlier, flags: String::new(), taken: Vec::new() }
+    }
+
+    fn state(pending: &[&str], tables: &[(&str, &str, &str)]) -> RequestState {
+        request(report(&[], &[])).state(&report(pending, tables))
     }
 
     #[test]
@@ -207,7 +282,29 @@ mod tests {
         assert_eq!(state(&["2"], &[("a", "completed", "1")]), RequestState::Running);
         let both = [("a", "completed", "1"), ("a", "waiting", "2")];
         assert_eq!(state(&[], &both), RequestState::Running);
-        assert_eq!(state(&[], &[("b", "completed", "1")]), RequestState::Unreported);
+        assert_eq!(
+            state(&[], &[("b", "completed", "1")]),
+            RequestState::Unreported("a".to_owned())
+        );
+    }
+
+    #[test]
+    fn an_earlier_job_is_not_taken_for_a_dropped_request() {
+        let (now, unreported) =
+            (report(&[], &[("a", "completed", "1")]), RequestState::Unreported("a".to_owned()));
+        for earlier in [now.clone(), report(&["1"], &[]), report(&[], &[("a", "reading", "0")])] {
+            assert_eq!(request(earlier).state(&now), unreported);
+        }
+        let first_snapshot = json!({"tables": [{"table": "a", "state": "completed"}]});
+        assert_eq!(request(report(&[], &[])).state(&first_snapshot), unreported);
+    }
+
+    #[test]
+    fn a_job_that_replaces_the_requested_one_ends_the_wait() {
+        let mut request = request(report(&["1"], &[]));
+        assert_eq!(request.state(&report(&[], &[("a", "reading", "2")])), RequestState::Running);
+        let ended = request.state(&report(&[], &[("a", "completed", "3")]));
+        assert!(matches!(ended, RequestState::Ended(_)), "{ended:?}");
     }
 
     #[test]

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::api::Api;
 use super::args::Cli;
+use super::connector::status::stale_summary;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
 use crate::record_text::printable;
@@ -112,8 +113,8 @@ fn disk(log: &Value) -> String {
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
 
-/// Formats the error, urgent source retention and warnings of a connector, stream or the log.
-/// Returns `None` if there are none.
+/// Formats the error, urgent source retention, stale tables and warnings of a connector, stream or
+/// the log. Returns `None` if there are none.
 fn problem(subject: &str, part: &Value) -> Option<String> {
     let (error, hold) = (&part["error"], &part["hold"]);
     let mut lines = Vec::new();
@@ -131,6 +132,7 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
         lines.push(("holds", safe(&hold["says"])));
         lines.extend(error.is_null().then(|| ("do", safe(&hold["do"]))));
     }
+    lines.extend(stale_summary(items(&part["stale_tables"])).map(|tables| ("stale", tables)));
     lines.extend(items(&part["warnings"]).iter().map(|warning| ("warning", safe(warning))));
     (!lines.is_empty())
         .then(|| format!("{subject}\n  {}", output::facts(&lines).replace('\n', "\n  ")))

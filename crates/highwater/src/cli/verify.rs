@@ -1,17 +1,25 @@
 //! `highwater verify`: compares the tables of two databases, and prints the keys that differ.
 
+use highwater_connector::UrlForm;
 use highwater_verify::{
     Cause, Database, Difference, DifferenceKind, Engine, Listed, Options, TableReport,
 };
 use serde_json::{Map, Value, json};
 
+use super::api::Api;
 use super::args::Cli;
 use super::args::replicate::VerifyArguments;
-use super::capture::plan::{Source, table_lists};
+use super::capture::RETRY;
+use super::capture::plan::{table_lists, url_form};
+use super::connector::outcome::failure;
+use super::connector::status::{RESTARTING, telling};
 use super::endpoint::{Endpoint, selected};
+use super::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
+use super::replicate::{checks, path};
 use crate::error::{CliError, Exit, OUTPUT_CLOSED};
-use crate::output::{self, Output};
+use crate::output::{self, Output, plain, shell_word};
 use crate::record_text::printable;
+use crate::server::plugins::plugins;
 use crate::units::grouped;
 
 const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
@@ -38,9 +46,13 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         .remedy("replace any other placeholder with its value"));
     }
     let [mut source, mut target] = Endpoint::both(&arguments.urls)?;
+    if let Some(connector) = &arguments.connector {
+        wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
+    }
     let mut source = source.connect(options.statement_timeout).await?;
     let mut target = target.connect(options.statement_timeout).await?;
-    let tables = tables(&mut source, &arguments.tables).await?;
+    let form = url_form(&arguments.urls.source, plugins)?;
+    let tables = tables(&mut source, form, &arguments.tables).await?;
     for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
         if !source.has_column(column).await? {
             let what =
@@ -74,12 +86,93 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     }
 }
 
+/// Waits until a source connector, and its sinks into `target`, have delivered everything that is
+/// committed.
+async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Result<(), CliError> {
+    let mut progress = output::Progress::new();
+    progress.say(&format!("waiting for connector {}", safe(connector)));
+    // Unlike the wait, this request fails at once if there is no server.
+    let connectors = api.get("/connectors?expand=info").await?;
+    let reached = catch_up::barrier(api, connector).await?;
+    progress.end();
+    for stale in &reached.stale_tables {
+        let [table, reason] = ["table", "reason"].map(|key| safe(plain(&stale[key])));
+        output::note(&format!("warning  {table} is stale: {reason}"));
+    }
+    let sinks = sinks_into(&connectors, connector, reached.trail.as_deref(), target.place());
+    if sinks.is_empty() {
+        output::note(&format!(
+            "warning  no SQL sink reads the trail of connector {} into this target, so only --recheck allows for lag",
+            safe(connector)
+        ));
+    }
+    for sink in sinks {
+        progress.say(&format!("waiting for connector {}", safe(sink)));
+        tokio::select! {
+            confirmed = catch_up::confirmed(api, sink, reached.offset) => confirmed?,
+            error = halted(api, sink) => return Err(error),
+        }
+    }
+    progress.end();
+    Ok(())
+}
+
+/// Returns the sinks that read only `trail` and write to `target`. A host can have several names, so
+/// the sink that `highwater replicate` creates for `source` needs only the database's name to match.
+fn sinks_into<'a>(
+    connectors: &'a Value,
+    source: &str,
+    trail: Option<&str>,
+    target: [&str; 3],
+) -> Vec<&'a str> {
+    let [.., database] = target;
+    let is_wanted = |(name, connector): &(&String, &Value)| {
+        let config = &connector["info"]["config"];
+        let is_own = name.strip_suffix("-sink") == Some(source);
+        trail.is_some_and(|trail| config["topics"] == trail)
+            && checks::sink_place(config)
+                .is_some_and(|place| place == target || is_own && place[2] == database)
+    };
+    connectors
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(is_wanted)
+        .map(|(name, _)| name.as_str())
+        .collect()
+}
+
+/// Returns an error once a sink has failed, or is paused or stopped.
+async fn halted(api: &Api, sink: &str) -> CliError {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let status = match through_outage(async || api.get(&path(sink, "/status")).await).await {
+            Ok(status) => status,
+            Err(error) => return error,
+        };
+        if let Some(error) =
+            failure(sink, &status, RETRY).filter(|_| telling(&status)["state"] != RESTARTING)
+        {
+            return error;
+        }
+        if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
+            let what =
+                format!("connector {} is {state}, so the target cannot catch up", safe(sink));
+            return CliError::unchanged(Exit::Refused, "CONNECTOR_NOT_RUNNING", what)
+                .remedy(format!("highwater connector resume {}", shell_word(sink)));
+        }
+    }
+}
+
 /// Lists the tables to compare. Each of the `named` ones must exist.
-async fn tables(source: &mut Database, named: &[String]) -> Result<Vec<Listed>, CliError> {
+async fn tables(
+    source: &mut Database,
+    form: &dyn UrlForm,
+    named: &[String],
+) -> Result<Vec<Listed>, CliError> {
     let all = source.tables().await?;
     let select = |names: &[String]| {
-        let kind = if source.engine == Engine::MySql { Source::MySql } else { Source::Postgres };
-        let lists = table_lists(kind, &source.name, names)?;
+        let lists = table_lists(form, &source.name, names)?;
         selected(&lists.into_iter().collect(), &all)
     };
     for name in named {

@@ -242,19 +242,27 @@ async fn tables(State(topics): State<Arc<Topics>>, Path(name): Path<String>) -> 
     tables.map(|tables| Json(json!({ "tables": tables }))).map_err(failed).into_response()
 }
 
+/// Summarizes the newest description of each table, apart from dropped tables and former names.
 async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value>, CliError> {
-    let mut tables = BTreeMap::new();
+    let (mut tables, mut names_by_id) = (BTreeMap::new(), BTreeMap::new());
     let mut add = |record: ReadRecord| {
         let value = record.value.unwrap_or_default();
-        if let Ok(it) = serde_json::from_slice::<TableDescription>(&value) {
-            let key: Vec<_> = it.key_columns().collect();
-            let entry = json!({ "table": it.table, "version": it.version, "columns": it.columns.len(), "key": key });
-            tables.insert(it.table, entry);
+        if let Ok(table) = serde_json::from_slice::<TableDescription>(&value) {
+            names_by_id.extend(table.identity.id.clone().map(|id| (id, table.table.clone())));
+            tables.insert(table.table.clone(), table);
         }
     };
     // A connector that has never started has no schema topic.
     if cluster.admin.describe_topic(topic).await?.is_some() {
         cluster.reader.read_all(topic, 0, &mut add).await?;
     }
-    Ok(tables.into_values().collect())
+    let exists = |table: &&TableDescription| {
+        let name = table.identity.id.as_ref().and_then(|id| names_by_id.get(id));
+        !table.identity.is_dropped && name.is_none_or(|name| *name == table.table)
+    };
+    let entry = |table: &TableDescription| {
+        let key: Vec<_> = table.key_columns().collect();
+        json!({ "table": table.table, "version": table.version, "columns": table.columns.len(), "key": key })
+    };
+    Ok(tables.values().filter(exists).map(entry).collect())
 }

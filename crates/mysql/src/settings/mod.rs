@@ -2,6 +2,7 @@
 
 mod filter;
 mod keys;
+pub(crate) mod url;
 
 use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::{TimeMode, ValueModes};

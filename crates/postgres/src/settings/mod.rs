@@ -3,6 +3,7 @@
 mod debezium;
 pub(crate) mod filter;
 mod keys;
+pub(crate) mod url;
 
 use std::path::PathBuf;
 use std::time::Duration;

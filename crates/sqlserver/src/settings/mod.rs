@@ -1,6 +1,7 @@
 //! The configuration, under the names of Debezium's SQL Server connector.
 
 mod keys;
+pub(crate) mod url;
 
 use std::time::Duration;
 

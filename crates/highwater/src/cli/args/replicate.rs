@@ -59,7 +59,8 @@ pub(crate) struct ReplicateArguments {
     /// Exit as soon as both connectors run. Needs a running server.
     #[arg(long, conflicts_with_all = ["until_caught_up", "http_listen", "kafka_listen"])]
     pub(crate) detach: bool,
-    /// Exit once the target has the snapshot, and every change that was committed before this command.
+    /// Exit once the target has the snapshot, and every change, migration and new table that was
+    /// committed before this command.
     #[arg(long)]
     pub(crate) until_caught_up: bool,
     #[command(flatten)]
@@ -84,6 +85,10 @@ pub(crate) struct VerifyArguments {
     /// Report a difference only if it lasts this long. Choose more than the replication lag; at most 1h.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = recheck)]
     pub(crate) recheck: Duration,
+    /// First wait until this source connector, and its SQL sink into the target, have delivered
+    /// everything committed so far. Needs a running server.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) connector: Option<String>,
     /// The most keys to print for each table.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=10_000))]
     pub(crate) max_keys: u32,

@@ -1,14 +1,13 @@
 //! `highwater capture`: from a database URL to a change feed. Uses `connector`, `stream` and `server`.
 
 pub(super) mod follow;
-mod mysql;
 pub(super) mod plan;
-mod postgres;
-mod sqlserver;
 
 use std::io::IsTerminal as _;
 
 use axum::http::Method;
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::UrlForm;
 use serde_json::{Value, json};
 
 use super::api::{Api, is_refused, segment};
@@ -21,7 +20,7 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
-use plan::{PASSWORD, Plan, Request, Source, TABLES};
+use plan::{PASSWORD, Plan, Request, TABLES};
 
 /// Codes of the findings that mean that a listed table would not be captured.
 const TABLE_CODES: [&str; 6] = [
@@ -40,7 +39,7 @@ pub(crate) async fn run(
     arguments: &CaptureArguments,
     plugins: Plugins,
 ) -> Result<(), CliError> {
-    let plan = Plan::new(&Request::from(arguments), &variable)?;
+    let plan = Plan::new(&Request::from(arguments), plugins, &variable)?;
     if arguments.database.contains("channel_binding=require") {
         output::note(
             "warning  channel binding is used if the server offers it, but is not enforced",
@@ -142,6 +141,15 @@ async fn capture(
              follow them. To keep them apart, add --name NAME"
         ));
     }
+    if stream.is_none()
+        && config[FOLLOW_IDS_KEY] == "true"
+        && !plan.given.contains_key(FOLLOW_IDS_KEY)
+    {
+        output::note(&format!(
+            "warning  connector {name} does not read a renamed table again. If the stream's consumers know \
+             tables only by name, add --set {FOLLOW_IDS_KEY}=false"
+        ));
+    }
     start(api, name, (&config, PASSWORD), stored.as_ref()).await?;
     if stream.is_none() {
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
@@ -209,13 +217,12 @@ pub(super) async fn checked_config(
         }
         let has_foreign_slot = findings.iter().any(|it| it["code"] == "PG_SLOT_WITHOUT_OFFSET");
         let next = match (needs_password, has_foreign_slot) {
-            (true, _) if plan.source == Source::MySql => {
-                format!("{RETRY}, with the password in MYSQL_PWD or in the URL")
+            (true, _) => {
+                format!(
+                    "{RETRY}, with the password in {} or in the URL",
+                    plan.form.password_variable()
+                )
             }
-            (true, _) if plan.source == Source::SqlServer => {
-                format!("{RETRY}, with the password in SQLCMDPASSWORD or in the URL")
-            }
-            (true, _) => format!("{RETRY}, with the password in PGPASSWORD or in the URL"),
             (_, true) => format!(
                 "{RETRY}. To resume an earlier run, add its --data-dir or --url. If the slot belongs to \
                  another database, add --name NAME. To start over, add --set slot.adopt=resnapshot"
@@ -277,7 +284,7 @@ pub(super) async fn start(
 
 async fn summary(
     api: &Api,
-    Plan { name, database, source, .. }: &Plan,
+    Plan { name, database, form, .. }: &Plan,
     config: &Value,
     is_resumed: bool,
     is_foreground: bool,
@@ -285,7 +292,7 @@ async fn summary(
     let value = |key: &str| output::plain(&config[key]);
     let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
     let at = url_flag(api);
-    let release = if *source == Source::Postgres { " --drop-slot" } else { "" };
+    let release = if form.needs_release() { " --drop-slot" } else { "" };
     let mut facts = vec![
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
         (
@@ -299,8 +306,8 @@ async fn summary(
         facts.push(("Console", format!("{}/console/connectors/{}", api.url, segment(name))));
     }
     let ending = match is_foreground {
-        true => foreground_note(*source),
-        false => "Ctrl-C stops the printing. The server continues to capture.",
+        true => foreground_note(*form),
+        false => "Ctrl-C stops the printing. The server continues to capture.".to_owned(),
     };
     format!(
         "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
@@ -317,16 +324,9 @@ pub(super) fn url_flag(api: &Api) -> String {
 }
 
 /// Explains what happens when the foreground server stops.
-pub(super) const fn foreground_note(source: Source) -> &'static str {
-    match source {
-        Source::SqlServer => {
-            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the cleanup job removes the changes, by default after three days."
-        }
-        Source::MySql => {
-            "Status and Remove work while this command runs. Ctrl-C stops the server. Run this command again before the database purges its binary logs."
-        }
-        Source::Postgres => {
-            "Status and Remove work while this command runs. Ctrl-C stops the server, and the database then keeps its WAL until you run this command again."
-        }
-    }
+pub(super) fn foreground_note(form: &dyn UrlForm) -> String {
+    format!(
+        "Status and Remove work while this command runs. Ctrl-C stops the server. {}",
+        form.retention_note()
+    )
 }

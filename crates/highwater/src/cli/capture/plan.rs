@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use highwater_database::DatabaseUrl;
+use highwater_connector::{AllowedPaths, UrlForm, UrlSettings};
+use highwater_worker::Plugin;
 use serde_json::{Map, Value};
 
-use super::{mysql, postgres, sqlserver};
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
 use crate::error::{CliError, Exit};
+use crate::server::Plugins;
 
 pub(crate) const PASSWORD: &str = "database.password";
 pub(crate) const TABLES: &str = "table.include.list";
@@ -33,58 +34,29 @@ impl<'a> From<&'a CaptureArguments> for Request<'a> {
     }
 }
 
-/// The kind of database. MariaDB counts as MySQL.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
-    Postgres,
-    MySql,
-    SqlServer,
-}
-
 /// The connector that the arguments describe.
 pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) database: String,
-    pub(crate) source: Source,
+    pub(crate) form: &'static dyn UrlForm,
     /// The keys that the user gave. They override those of an existing connector.
     pub(crate) given: Map<String, Value>,
     /// The other keys of a new connector.
     defaults: BTreeMap<String, String>,
+    /// Whether the arguments select tables or databases, and so replace an earlier run's selection.
+    has_selection: bool,
 }
 
 impl Plan {
     pub(crate) fn new(
         request: &Request<'_>,
+        plugins: Plugins,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, CliError> {
-        let (url, forms) = match sqlserver::has_scheme(request.url) {
-            true => (sqlserver::parse(request.url), sqlserver::URL_FORMS),
-            false => (
-                DatabaseUrl::parse(request.url),
-                "write it as postgres://USER@HOST:PORT/DATABASE; or begin with mysql:// or sqlserver://",
-            ),
-        };
-        let invalid = |cause: String| {
-            CliError::usage(format!("the database URL cannot be used: {cause}")).remedy(forms)
-        };
-        let url = url.map_err(invalid)?;
-        let source = match url.scheme.as_str() {
-            "postgres" | "postgresql" => Source::Postgres,
-            "mysql" | "mariadb" => Source::MySql,
-            "sqlserver" | "mssql" => Source::SqlServer,
-            _ => {
-                let known = "only postgres://, mysql://, mariadb:// and sqlserver:// are supported";
-                return Err(invalid(known.to_owned()));
-            }
-        };
-        let connection = match source {
-            Source::Postgres => postgres::connection,
-            Source::MySql => mysql::connection,
-            Source::SqlServer => sqlserver::connection,
-        };
-        let mut keys = connection(&url, environment).map_err(invalid)?;
-        let named = keys.get("database.dbname").or(keys.get(sqlserver::DATABASES));
-        let database = named.unwrap_or(&url.database).clone();
+        let form = url_form(request.url, plugins)?;
+        let UrlSettings { database, connection: mut keys, has_several_databases } = form
+            .settings(request.url, environment)
+            .map_err(|cause| invalid_url(&cause, form.syntax()))?;
         let name = request.name.map_or_else(|| name_for(&database), str::to_owned);
         if name != name_for(&name) {
             let what = format!(
@@ -92,7 +64,7 @@ impl Plan {
             );
             return Err(CliError::usage(what).remedy(format!("use --name {}", name_for(&name))));
         }
-        if source == Source::SqlServer && database.contains(',') {
+        if has_several_databases {
             if request.needs_trail {
                 let what = "the URL lists several databases, but a trail holds one";
                 return Err(CliError::usage(what).remedy(
@@ -102,10 +74,13 @@ impl Plan {
             }
             keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
-        keys.extend(table_lists(source, &database, request.tables)?);
+        keys.extend(table_lists(form, &database, request.tables)?);
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
-        given.extend(patched(request.set, &[])?);
+        let set = patched(request.set, &[])?;
+        let has_selection = !request.tables.is_empty()
+            || [TABLES, form.database_key()].iter().any(|key| set.contains_key(*key));
+        given.extend(set);
         if !writes_trail(&given) && request.needs_trail {
             return Err(CliError::usage(
                 "this command reads a trail, so topic.routing must be trail",
@@ -114,13 +89,10 @@ impl Plan {
                 "pass the output of highwater capture --print to highwater connector create --file",
             ));
         }
-        let mut defaults = match source {
-            Source::Postgres => postgres::identity(&name),
-            Source::MySql => [("connector.class".to_owned(), url.scheme)].into(),
-            Source::SqlServer => [("connector.class".to_owned(), "sqlserver".to_owned())].into(),
-        };
+        let mut defaults = BTreeMap::from([("connector.class".to_owned(), scheme(request.url))]);
+        defaults.extend(form.defaults(&name));
         defaults.extend(["name", "topic.prefix"].map(|key| (key.to_owned(), name.clone())));
-        Ok(Self { name, database, source, given, defaults })
+        Ok(Self { name, database, form, given, defaults, has_selection })
     }
 
     /// Returns the whole configuration, given that of an existing connector of this name.
@@ -132,12 +104,7 @@ impl Plan {
             self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
         let mut config =
             stored.and_then(Value::as_object).cloned().unwrap_or_else(|| defaults.collect());
-        // The first item of MySQL's list is the URL's database.
-        let database = match self.source {
-            Source::Postgres => "database.dbname",
-            Source::MySql => mysql::DATABASES,
-            Source::SqlServer => sqlserver::DATABASES,
-        };
+        let database = self.form.database_key();
         let first = |it: &Value| {
             it.as_str().and_then(|it| it.split(',').next()).map_or_else(|| it.clone(), Value::from)
         };
@@ -161,9 +128,7 @@ impl Plan {
                 .remedy("add --name NAME"));
         }
         // Without --tables, the earlier run's tables stay, and with them their databases.
-        let is_kept = |key: &str| {
-            key == mysql::DATABASES && stored.is_some() && !self.given.contains_key(TABLES)
-        };
+        let is_kept = |key: &str| key == database && stored.is_some() && !self.has_selection;
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
         Ok(config)
     }
@@ -171,7 +136,7 @@ impl Plan {
 
 /// Returns the settings that select the tables of `--tables`, or all tables of the database.
 pub(crate) fn table_lists(
-    source: Source,
+    form: &dyn UrlForm,
     database: &str,
     tables: &[String],
 ) -> Result<Vec<(String, String)>, CliError> {
@@ -180,28 +145,42 @@ pub(crate) fn table_lists(
             CliError::usage("--tables has an empty name").remedy("write --tables orders,customers")
         );
     }
-    let lists = if source == Source::MySql {
-        [mysql::DATABASES, TABLES].into_iter().zip(mysql::lists(database, tables)).collect()
-    } else {
-        let one = if source == Source::Postgres {
-            postgres::table_pattern
-        } else {
-            sqlserver::table_pattern
-        };
-        let patterns: Vec<String> = tables.iter().map(|it| one(it)).collect();
-        vec![(TABLES, patterns.join(","))]
-    };
-    let given = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    Ok(given.map(|(key, list)| (key.to_owned(), list)).collect())
+    let lists = form.table_settings(database, tables).into_iter();
+    Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
 }
 
-/// Returns the regular expression that matches only this name. With `has_wildcards`, `*` stands for any text.
-pub(crate) fn pattern(name: &str, has_wildcards: bool) -> String {
-    let escape = |letter: char| match letter {
-        '*' if has_wildcards => Some('.'),
-        _ => r"\.+*?()|[]{}^$,".contains(letter).then_some('\\'),
+/// Returns a URL's scheme in lower case, without a leading `jdbc:`.
+fn scheme(url: &str) -> String {
+    let url = url.trim().trim_start_matches("jdbc:");
+    url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase()).unwrap_or_default()
+}
+
+/// Returns the URL syntax of the source that accepts the URL's scheme.
+pub(crate) fn url_form(url: &str, plugins: Plugins) -> Result<&'static dyn UrlForm, CliError> {
+    let form = |plugin: &Plugin| match plugin {
+        Plugin::Source(source) => source.url_form(),
+        Plugin::Sink(_) => None,
     };
-    name.chars().flat_map(|letter| escape(letter).into_iter().chain([letter])).collect()
+    let forms: Vec<_> =
+        plugins(AllowedPaths::new("", Vec::new())).iter().filter_map(form).collect();
+    let scheme = scheme(url);
+    forms.iter().copied().find(|form| form.schemes().contains(&scheme.as_str())).ok_or_else(|| {
+        let known = forms.iter().flat_map(|form| form.schemes());
+        let known = known.map(|scheme| format!("{scheme}://")).collect::<Vec<_>>().join(", ");
+        let cause = match scheme.is_empty() {
+            true => format!("it has no scheme, such as {known}"),
+            false => format!("only {known} are supported"),
+        };
+        invalid_url(
+            &cause,
+            forms.first().map_or("SCHEME://USER@HOST:PORT/DATABASE", |form| form.syntax()),
+        )
+    })
+}
+
+fn invalid_url(cause: &str, syntax: &str) -> CliError {
+    CliError::usage(format!("the database URL cannot be used: {cause}"))
+        .remedy(format!("write it as {syntax}"))
 }
 
 /// Converts a list of patterns back into the value of `--tables`.
@@ -245,7 +224,7 @@ mod tests {
     fn plan(arguments: &[&str]) -> Result<Plan, CliError> {
         let cli = Cli::parse_from([&["highwater", "capture"], arguments].concat());
         let Command::Capture(arguments) = cli.command else { panic!("another command") };
-        Plan::new(&Request::from(&arguments), &|_| None)
+        Plan::new(&Request::from(&arguments), crate::server::plugins::plugins, &|_| None)
     }
 
     #[test]

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::cli::api::{Api, segment};
 use crate::error::CliError;
 use crate::output::{self, Report};
+use crate::record_text::printable;
 
 /// State of a task that failed and is retried automatically.
 pub(crate) const RESTARTING: &str = "RESTARTING";
@@ -87,8 +88,22 @@ fn standing(status: &Value) -> Vec<Fact> {
         let noun = if rows == 1 { "row" } else { "rows" };
         fact("skipped", format!("{rows} {noun} since the task started"))
     }));
+    let stale = all.iter().flat_map(|task| output::items(&task["highwater"]["stale_tables"]));
+    facts.extend(stale_summary(stale).map(|tables| fact("stale", tables)));
     facts.extend(warnings(status).into_iter().map(|line| fact("warning", line.to_owned())));
     facts
+}
+
+/// Names the first stale tables, or returns `None` if there are none. The warnings give the reasons.
+pub(crate) fn stale_summary<'a>(stale: impl IntoIterator<Item = &'a Value>) -> Option<String> {
+    const NAMED: usize = 10;
+    let mut names =
+        stale.into_iter().map(|stale| printable(output::plain(&stale["table"]).as_bytes()));
+    let named = names.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => Some(named).filter(|named| !named.is_empty()),
+        more => Some(format!("{named} and {more} more")),
+    }
 }
 
 fn task_fact<'a>(task: &'a Value, name: &str) -> Option<&'a str> {

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::name_pattern;
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
 use super::SINK_URL;
 use crate::cli::capture::RETRY;
-use crate::cli::capture::plan::pattern;
 use crate::cli::endpoint::{Endpoint, name_filter, selected};
 use crate::error::{CliError, Exit};
 use crate::record_text::printable;
@@ -26,6 +26,8 @@ pub(super) struct Setup<'a> {
     pub(super) earlier: Option<&'a Value>,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
+    /// Whether the sink writes the rows of partitions to their partitioned table.
+    pub(super) follows: bool,
     pub(super) may_overwrite: bool,
 }
 
@@ -34,7 +36,7 @@ fn rejected(what: &str, remedy: &str) -> CliError {
 }
 
 /// Returns the host, port and database to which a SQL sink writes.
-pub(super) fn sink_place(config: &Value) -> Option<[String; 3]> {
+pub(crate) fn sink_place(config: &Value) -> Option<[String; 3]> {
     let url = format!("{}?user=any", config[SINK_URL].as_str()?.split('?').next()?);
     Some(Endpoint::new("target", &url, &|_| None).ok()?.place().map(str::to_owned))
 }
@@ -52,7 +54,7 @@ pub(super) fn no_cycle(
         config["database.hostname"] == *host
             && config["database.port"].as_str().is_none_or(|it| it == port)
             && (config["database.dbname"] == *database
-                || databases.split(',').any(|it| it == pattern(database, false)))
+                || databases.split(',').any(|it| it == name_pattern(database)))
     };
     let mut reached = vec![target.place().map(str::to_owned)];
     let mut next = 0;
@@ -92,13 +94,21 @@ pub(super) async fn target(
     let all = source.tables().await?;
     let tables = selected(setup.config, &all)?;
     let own = names.unqualified(OFFSETS);
+    let existing: BTreeSet<TableName> =
+        target.tables().await?.into_iter().map(|table| table.name).collect();
+    // The source table whose name the target table has.
+    let owner = |table: &Listed| match setup.follows && !existing.contains(&names.of(&table.name)) {
+        true => root_of(table, &all).clone(),
+        false => table.name.clone(),
+    };
     let mut copies = BTreeMap::from([(own.clone(), None)]);
-    for table in &tables {
-        let copy = names.of(&table.name);
-        if let Some(other) = copies.insert(copy.clone(), Some(&table.name)) {
+    let owners: BTreeSet<TableName> = tables.iter().map(owner).collect();
+    for table in &owners {
+        let copy = names.of(table);
+        if let Some(other) = copies.insert(copy.clone(), Some(table)) {
             let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
             return Err(rejected(
-                &format!("{other} and {} would both be written to {copy}", table.name),
+                &format!("{other} and {table} would both be written to {copy}"),
                 "leave one out with --tables, or add --sink-set 'table.name.format=${source.schema}_${source.table}'",
             ));
         }
@@ -116,12 +126,11 @@ pub(super) async fn target(
             "choose another database as the target; it can be on the same server",
         ));
     }
-    let existing: BTreeSet<TableName> =
-        target.tables().await?.into_iter().map(|it| it.name).collect();
     is_writable(target, copies.keys().map(|copy| (copy, existing.contains(copy)))).await?;
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
-    let written: BTreeSet<_> = written.iter().map(|it| names.of(&it.name)).chain([own]).collect();
+    let written: BTreeSet<_> =
+        written.iter().map(|table| names.of(&owner(table))).chain([own]).collect();
     for copy in copies
         .keys()
         .filter(|it| !setup.may_overwrite && existing.contains(*it) && !written.contains(*it))
@@ -140,6 +149,14 @@ pub(super) async fn target(
         }
     }
     Ok(tables)
+}
+
+/// Returns the name of the topmost partitioned table that contains `table`, or else its own.
+pub(super) fn root_of<'a>(table: &'a Listed, all: &[Listed]) -> &'a TableName {
+    let is_root = |name: &&TableName| {
+        all.iter().any(|other| other.ancestors.is_empty() && other.name == **name)
+    };
+    table.ancestors.iter().find(is_root).unwrap_or(&table.name)
 }
 
 /// Returns true if the source is a PostgreSQL physical standby with the same system identifier as

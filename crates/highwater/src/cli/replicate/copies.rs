@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use highwater_connector::{name_part, qualified_name};
-use highwater_verify::{Cause, Database, Engine, TableName};
+use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
-use super::checks::OFFSETS;
-use super::{STATEMENT_TIMEOUT, has_snapshot_rows, request_snapshots, table_format};
-use crate::cli::api::{Api, segment};
+use super::checks::{OFFSETS, root_of};
+use super::{
+    Connectors, STATEMENT_TIMEOUT, evolution, has_snapshot_rows, own_path, request_snapshots,
+    table_format,
+};
+use crate::cli::api::Api;
 use crate::cli::endpoint::{Endpoint, selected};
 use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain, shell_word};
@@ -21,6 +24,9 @@ const TABLES: &str = "highwater_tables";
 /// The `defect` value of a target table that was dropped and has had no complete snapshot since.
 const DROPPED: &str = "dropped";
 
+/// The `defect` value of a target table with a column whose values only a snapshot can supply.
+const UNFILLED: &str = "unfilled";
+
 /// Time allowed for a running sink to notice that its checkpoint is gone.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -30,8 +36,9 @@ pub(super) enum TargetState {
     Complete,
     /// The target was restored, and the sink has yet to apply records again.
     Behind,
-    /// A snapshot was requested to fill the target's tables again.
-    Refilling,
+    /// The target lacks something that a later barrier may bring: a snapshot that was just requested,
+    /// or a migration that was committed after the last barrier.
+    Unsettled,
 }
 
 /// A source table that the target should have.
@@ -44,18 +51,37 @@ struct Expected {
     defect: Option<String>,
 }
 
+impl Expected {
+    fn needs_snapshot(&self) -> bool {
+        matches!(self.defect.as_deref(), Some(DROPPED | UNFILLED))
+    }
+}
+
 /// The target of a pipeline.
 pub(super) struct Copies<'a> {
     target: &'a mut Endpoint,
-    /// The configurations of the source connector and the sink.
-    configs: [&'a Value; 2],
+    source_config: &'a Value,
+    sink_config: &'a Value,
+    /// The tables that were incomplete at the previous check.
+    suspects: BTreeSet<String>,
     has_refilled: bool,
     lost_since: Option<Instant>,
 }
 
 impl<'a> Copies<'a> {
-    pub(super) const fn new(target: &'a mut Endpoint, configs: [&'a Value; 2]) -> Self {
-        Self { target, configs, has_refilled: false, lost_since: None }
+    pub(super) const fn new(
+        target: &'a mut Endpoint,
+        source_config: &'a Value,
+        sink_config: &'a Value,
+    ) -> Self {
+        Self {
+            target,
+            source_config,
+            sink_config,
+            suspects: BTreeSet::new(),
+            has_refilled: false,
+            lost_since: None,
+        }
     }
 
     /// Checks that the target has reached the sink's `offset` and has all expected tables. Requests
@@ -63,15 +89,16 @@ impl<'a> Copies<'a> {
     pub(super) async fn check(
         &mut self,
         api: &Api,
-        [connector, sink]: [&str; 2],
+        names: Connectors<'_>,
         source: &mut Database,
         offset: Option<u64>,
     ) -> Result<TargetState, CliError> {
+        let Connectors { source: connector, sink } = names;
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
-        stored.retain(|row| row.first().is_some_and(|topic| self.configs[1]["topics"] == *topic));
+        stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
-        let may_refill = has_snapshot_rows(self.configs[0]) && !self.has_refilled;
+        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
         let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
         if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
             let since = *self.lost_since.get_or_insert_with(Instant::now);
@@ -84,15 +111,18 @@ impl<'a> Copies<'a> {
             }
             return Ok(TargetState::Behind);
         }
-        let mut tables = self.expected(api, [connector, sink], source, &mut target).await?;
+        let mut tables = self.expected(api, names, source, &mut target).await?;
         let differing =
-            tables.iter().filter(|it| it.defect.as_deref().is_some_and(|it| it != DROPPED));
-        let differing: Vec<_> = differing.map(|it| shell_word(&it.table)).collect();
-        tables.retain(|it| {
+            tables.iter().filter(|table| table.defect.is_some() && !table.needs_snapshot());
+        let differing: Vec<_> = differing.map(|table| shell_word(&table.table)).collect();
+        tables.retain(|table| {
             is_lost
-                || it.defect.as_deref() == Some(DROPPED)
-                || it.is_missing && (it.is_written || may_refill)
+                || table.needs_snapshot()
+                || table.is_missing && (table.is_written || may_refill)
         });
+        if !is_lost && !self.is_settled(&tables) {
+            return Ok(TargetState::Unsettled);
+        }
         if tables.is_empty() && !differing.is_empty() {
             output::note(&format!(
                 "warning  some changes could not be applied completely; repair the copy with highwater snapshot {connector} {}",
@@ -100,17 +130,22 @@ impl<'a> Copies<'a> {
             ));
         }
         // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
-        let skipped = plain(&self.configs[0]["skipped.operations"]);
+        let skipped = plain(&self.source_config["skipped.operations"]);
         let is_archive = skipped.split(',').any(|it| it.trim() == "d")
             && !is_lost
             && tables.iter().any(|it| it.is_written);
         tables.retain(|it| it.is_written || !is_archive);
-        let tables: Vec<_> = tables.into_iter().map(|it| it.table).collect();
+        let is_unfilled =
+            tables.first().is_some_and(|table| table.defect.as_deref() == Some(UNFILLED));
+        let tables: Vec<_> = tables.into_iter().map(|expected| expected.table).collect();
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
         };
         let what = match is_lost {
             true => "the target has lost the sink's checkpoint".to_owned(),
+            false if is_unfilled => {
+                format!("the copy of {first} lacks values that a migration set")
+            }
             false => format!("the copy of {first} was dropped in the target"),
         };
         if !may_refill || is_archive {
@@ -135,22 +170,30 @@ impl<'a> Copies<'a> {
         }
     }
 
+    /// Returns true if no table is incomplete, or one has been since before the last barrier. The
+    /// source's catalog shows the present, so a table may be newer than that barrier.
+    fn is_settled(&mut self, incomplete: &[Expected]) -> bool {
+        let tables: BTreeSet<_> =
+            incomplete.iter().map(|expected| expected.table.clone()).collect();
+        let earlier = std::mem::replace(&mut self.suspects, tables);
+        self.suspects.is_empty() || !self.suspects.is_disjoint(&earlier)
+    }
+
     const fn refilled(&mut self) -> TargetState {
         self.has_refilled = true;
-        TargetState::Refilling
+        TargetState::Unsettled
     }
 
     /// Lists the tables that the connector has described and still selects.
     async fn expected(
         &self,
         api: &Api,
-        [connector, sink]: [&str; 2],
+        Connectors { source: connector, sink }: Connectors<'_>,
         source: &mut Database,
         target: &mut Database,
     ) -> Result<Vec<Expected>, CliError> {
-        let [config, settings] = self.configs;
-        let described =
-            api.get(&format!("/highwater/v1/connectors/{}/tables", segment(connector))).await?;
+        let (config, settings) = (self.source_config, self.sink_config);
+        let described = api.get(&own_path(connector, "/tables")).await?;
         let described: BTreeSet<_> =
             items(&described["tables"]).iter().map(|it| plain(&it["table"])).collect();
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
@@ -178,11 +221,20 @@ impl<'a> Copies<'a> {
             Engine::Postgres => format!("{}.", name_part(&source.name)),
             Engine::MySql => String::new(),
         };
-        let expected = |name: &TableName| {
-            let table = Some(qualified(name)).filter(|it| described.contains(it))?;
-            let full = format!("{database}{table}");
-            let row = written.iter().find(|row| row.first() == Some(&full));
-            let written = row.and_then(|row| row.last()).cloned();
+        let full_name = |name: &TableName| format!("{database}{}", qualified(name));
+        let copy_of = |name: &TableName| {
+            let full = full_name(name);
+            written.iter().find(|row| row.first() == Some(&full))?.last().cloned()
+        };
+        let all = source.tables().await?;
+        let expected = |listed: &Listed| {
+            let table = Some(qualified(&listed.name)).filter(|table| described.contains(table))?;
+            // A partition without a table of its own in the target is part of its root's copy.
+            let name = match evolution::follows(settings) && copy_of(&listed.name).is_none() {
+                true => root_of(listed, &all),
+                false => &listed.name,
+            };
+            let (full, written) = (full_name(name), copy_of(name));
             let is_created = is_predictable && !name.table.starts_with("highwater_");
             let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
             let is_missing = copy.is_some_and(|copy| !existing.contains(&folded(&copy)));
@@ -191,10 +243,7 @@ impl<'a> Copies<'a> {
             let is_written = written.is_some() || state.is_some_and(|it| it["is_written"] == true);
             Some(Expected { table, is_missing, is_written, defect })
         };
-        Ok(selected(config, &source.tables().await?)?
-            .iter()
-            .filter_map(|it| expected(&it.name))
-            .collect())
+        Ok(selected(config, &all)?.iter().filter_map(expected).collect())
     }
 }
 

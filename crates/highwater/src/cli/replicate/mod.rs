@@ -1,22 +1,29 @@
 //! `highwater replicate`: a source connector, and a SQL sink on its trail. Uses `capture` and `endpoint`.
 //!
-//! `checks` rejects an unsafe or unusable target, and `progress` follows the running pipeline.
-//! `copies` checks that a target which has caught up still has its tables.
+//! `checks` rejects an unsafe or unusable target, `evolution` chooses how migrations reach it, and
+//! `progress` follows the running pipeline. `goal` waits for the target: with `catch_up` or
+//! `log_position` for the connectors, and then with `copies` for the target's tables.
 
-mod checks;
+pub(super) mod catch_up;
+pub(super) mod checks;
 mod copies;
+mod evolution;
+mod goal;
+mod log_position;
 mod progress;
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use axum::http::Method;
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::qualified_name;
 use highwater_verify::{Database, Listed, TableName};
 use serde_json::{Map, Value, json};
 
 use self::copies::Copies;
-use self::progress::Goal;
+use self::evolution::Evolution;
+use self::goal::Goal;
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::replicate::ReplicateArguments;
@@ -46,9 +53,10 @@ pub(crate) async fn run(
     let ReplicateArguments { urls, tables, name, set, .. } = arguments;
     let request =
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
-    let plan = Plan::new(&request, &capture::variable)?;
+    let plan = Plan::new(&request, plugins, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
-    let mut pipeline = Pipeline { arguments, plan, sink, source, target, tables: Vec::new() };
+    let (tables, evolution) = Default::default();
+    let mut pipeline = Pipeline { arguments, plan, sink, source, target, tables, evolution };
     let is_done = Cell::new(false);
     let foreground = (!arguments.detach).then_some(&arguments.foreground);
     capture::with_server(cli, foreground, plugins, async |api, _, is_foreground| {
@@ -74,10 +82,23 @@ struct Pipeline<'a> {
     target: Endpoint,
     /// The source's selected tables, once the databases have been checked.
     tables: Vec<Listed>,
+    evolution: Evolution,
 }
 
-fn path(connector: &str, rest: &str) -> String {
+/// The names of a pipeline's connectors.
+#[derive(Clone, Copy)]
+struct Connectors<'a> {
+    source: &'a str,
+    sink: &'a str,
+}
+
+pub(super) fn path(connector: &str, rest: &str) -> String {
     format!("/connectors/{}{rest}", segment(connector))
+}
+
+/// Returns the path of one of Highwater's own routes for a connector.
+fn own_path(connector: &str, rest: &str) -> String {
+    format!("/highwater/v1{}", path(connector, rest))
 }
 
 fn name_taken(what: String, alternative: &str) -> CliError {
@@ -100,9 +121,9 @@ fn table_format(sink: &Value) -> Option<String> {
 
 /// Returns true if a sink's trail exists, and has had a record.
 async fn has_records(api: &Api, sink: &str) -> Result<bool, CliError> {
-    match progress::trail_end(api, sink).await {
+    match catch_up::trail_end(api, sink).await {
         Err(error) if error.code == "REQUEST_INVALID" => Ok(false),
-        end => Ok(end?.0 > 0),
+        end => Ok(end?.offset > 0),
     }
 }
 
@@ -118,7 +139,7 @@ fn has_snapshot_rows(source: &Value) -> bool {
 
 /// Requests snapshots of those tables that the connector captures. It is an error if there is none.
 async fn request_snapshots(api: &Api, name: &str, tables: &[String]) -> Result<(), CliError> {
-    let path = progress::snapshots_path(name);
+    let path = own_path(name, "/snapshots");
     let request = async |tables: &[String]| {
         api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
     };
@@ -148,10 +169,10 @@ impl Pipeline<'_> {
             existing(api.get(&path(&self.plan.name, "/config")).await)?,
             existing(api.get(&path(&self.sink, "/config")).await)?,
         ];
-        let mut database = self.check(api, &stored).await?;
-        let is_checked = database.is_some();
-        if self.arguments.until_caught_up && database.is_none() {
-            database = Some(self.connect_source().await?);
+        self.choose_evolution(api, &stored).await?;
+        let is_checked = self.check(api, &stored).await?;
+        if self.arguments.until_caught_up && !is_checked {
+            self.connect_source().await?;
         }
         let source = capture::checked_config(api, &mut self.plan, stored[0].as_ref()).await?;
         let mut sink = self.sink_config(&source, stored[1].as_ref())?;
@@ -170,11 +191,31 @@ impl Pipeline<'_> {
             Output::Text => output::line(&text)?,
             Output::Json => output::note(&text),
         }
-        let database = database.filter(|_| self.arguments.until_caught_up);
-        let goal =
-            database.map(|it| Goal::new(it, Copies::new(&mut self.target, [&source, &sink])));
-        progress::show(api, format, [&self.plan.name, &self.sink], self.arguments.detach, goal)
-            .await
+        let copies = Copies::new(&mut self.target, &source, &sink);
+        let goal = self.arguments.until_caught_up.then_some(Goal::new(&mut self.source, copies));
+        let names = Connectors { source: &self.plan.name, sink: &self.sink };
+        progress::show(api, format, names, self.arguments.detach, goal).await
+    }
+
+    /// Sets the keys with which migrations reach the target.
+    async fn choose_evolution(
+        &mut self,
+        api: &Api,
+        [stored, stored_sink]: &[Option<Value>; 2],
+    ) -> Result<(), CliError> {
+        let source = Value::from(self.plan.config(stored.as_ref())?);
+        let sink = self.sink_config(&source, stored_sink.as_ref())?;
+        let pipeline = evolution::Pipeline {
+            source: &source,
+            sink: &sink,
+            is_source_new: stored.is_none(),
+            is_sink_new: stored_sink.is_none(),
+            is_source_setting_given: self.plan.given.contains_key(FOLLOW_IDS_KEY),
+        };
+        self.evolution = Evolution::choose(api, &pipeline).await?;
+        let follows = self.evolution.consumers_follow_ids.map(|follows| follows.to_string().into());
+        self.plan.given.extend(follows.map(|value| (FOLLOW_IDS_KEY.to_owned(), value)));
+        Ok(())
     }
 
     async fn connect_source(&mut self) -> Result<Database, CliError> {
@@ -187,13 +228,13 @@ impl Pipeline<'_> {
         Ok(database)
     }
 
-    /// Checks both databases, and returns the source's session. Returns `None` without a check if the
-    /// pipeline exists as requested and its sink has neither failed nor been stopped.
+    /// Checks both databases. Returns false without a check if the pipeline exists as requested and
+    /// its sink has neither failed nor been stopped.
     async fn check(
         &mut self,
         api: &Api,
         [stored, stored_sink]: &[Option<Value>; 2],
-    ) -> Result<Option<Database>, CliError> {
+    ) -> Result<bool, CliError> {
         let config = Value::from(self.plan.config(stored.as_ref())?);
         let sink = self.sink_config(&config, stored_sink.as_ref())?;
         let is_same = |new: &Value, old: &Option<Value>, password| {
@@ -204,7 +245,7 @@ impl Pipeline<'_> {
             if status["connector"]["state"] != "STOPPED"
                 && failure(&self.sink, &status, RETRY).is_none()
             {
-                return Ok(None);
+                return Ok(false);
             }
         }
         let name = &self.plan.name;
@@ -223,10 +264,11 @@ impl Pipeline<'_> {
             config: &config,
             earlier,
             format: format.as_deref(),
+            follows: evolution::follows(&sink),
             may_overwrite: self.arguments.overwrite,
         };
         self.tables = checks::target(&mut source, &mut target, &setup).await?;
-        Ok(Some(source))
+        Ok(true)
     }
 
     /// Returns the sink's configuration, given that of an existing connector of its name.
@@ -243,6 +285,9 @@ impl Pipeline<'_> {
         let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
         let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
         config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
+        if self.evolution.sets_sink {
+            config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
+        }
         config.extend(configs::patched(&self.arguments.sink_set, &[])?);
         let config = Value::from(config);
         let is_other = |stored: &Value| {
@@ -355,9 +400,9 @@ impl Pipeline<'_> {
             ("Remove", self.removal(api, sink)),
         ];
         let ending = match is_foreground {
-            _ if self.arguments.detach => "The server continues to replicate.",
-            true => capture::foreground_note(self.plan.source),
-            false => "Ctrl-C stops the printing. The server continues to replicate.",
+            _ if self.arguments.detach => "The server continues to replicate.".to_owned(),
+            true => capture::foreground_note(self.plan.form),
+            false => "Ctrl-C stops the printing. The server continues to replicate.".to_owned(),
         };
         let [source, target] = [&self.source, &self.target].map(|endpoint| {
             let [host, port, database] = endpoint.place();

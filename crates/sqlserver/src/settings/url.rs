@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 
-use super::plan::pattern;
-
-pub(super) const DATABASES: &str = "database.names";
+const DATABASES: &str = "database.names";
+const PASSWORD_VARIABLE: &str = "SQLCMDPASSWORD";
 
 /// The JDBC driver's parameters that the connector has as `driver.` keys.
 const DRIVER: [&str; 5] = [
@@ -17,17 +17,53 @@ const DRIVER: [&str; 5] = [
     "applicationIntent",
 ];
 
-pub(super) const URL_FORMS: &str = "write it as sqlserver://USER@HOST:PORT/DATABASE?NAME=VALUE, or in \
-    quotes as 'jdbc:sqlserver://HOST:PORT;databaseName=DATABASE;user=USER'";
+/// The URL syntax of this source.
+pub(crate) struct Url;
 
-/// Returns true if the text has a scheme of SQL Server.
-pub(super) fn has_scheme(text: &str) -> bool {
-    let scheme = text.trim().trim_start_matches("jdbc:").split(':').next().unwrap_or_default();
-    ["sqlserver", "mssql"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
+impl UrlForm for Url {
+    fn schemes(&self) -> &'static [&'static str] {
+        &["sqlserver", "mssql"]
+    }
+
+    fn syntax(&self) -> &'static str {
+        "sqlserver://USER@HOST:PORT/DATABASE?NAME=VALUE, or in quotes as \
+         'jdbc:sqlserver://HOST:PORT;databaseName=DATABASE;user=USER'"
+    }
+
+    fn password_variable(&self) -> &'static str {
+        PASSWORD_VARIABLE
+    }
+
+    fn database_key(&self) -> &'static str {
+        DATABASES
+    }
+
+    fn settings(
+        &self,
+        url: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<UrlSettings, String> {
+        let connection = connection(&parse(url)?, environment)?;
+        let database = connection.get(DATABASES).cloned().unwrap_or_default();
+        Ok(UrlSettings { has_several_databases: database.contains(','), database, connection })
+    }
+
+    fn table_settings(&self, _database: &str, tables: &[String]) -> BTreeMap<String, String> {
+        let patterns: Vec<_> = tables.iter().map(|table| table_pattern(table)).collect();
+        [("table.include.list".to_owned(), patterns.join(","))].into()
+    }
+
+    fn defaults(&self, _connector: &str) -> BTreeMap<String, String> {
+        [("connector.class".to_owned(), "sqlserver".to_owned())].into()
+    }
+
+    fn retention_note(&self) -> &'static str {
+        "Run this command again before the cleanup job removes the changes, by default after three days."
+    }
 }
 
 /// Splits a URL. It may end in `;NAME=VALUE` properties, as those of Microsoft's JDBC driver do.
-pub(super) fn parse(text: &str) -> Result<DatabaseUrl, String> {
+fn parse(text: &str) -> Result<DatabaseUrl, String> {
     let (address, mut rest) = text.trim().split_once(';').unwrap_or((text, ""));
     // Otherwise the semicolon is part of a password.
     let has_properties = !address.contains('?')
@@ -62,7 +98,7 @@ fn property_value(text: &str) -> Option<(String, &str)> {
 }
 
 /// Returns the connector settings that connect to the URL's server and select its database.
-pub(super) fn connection(
+fn connection(
     url: &DatabaseUrl,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<BTreeMap<String, String>, String> {
@@ -77,7 +113,7 @@ pub(super) fn connection(
     let mut set = |key: &str, value: &str| {
         keys.extend((!value.is_empty()).then(|| (key.to_owned(), value.to_owned())));
     };
-    set("database.password", &environment("SQLCMDPASSWORD").unwrap_or_default());
+    set("database.password", &environment(PASSWORD_VARIABLE).unwrap_or_default());
     set("database.hostname", &url.host);
     set("database.port", port);
     set("database.user", &url.user);
@@ -103,10 +139,10 @@ pub(super) fn connection(
 }
 
 /// Returns the regular expression that matches only this table. `*` stands for any text.
-pub(super) fn table_pattern(table: &str) -> String {
+fn table_pattern(table: &str) -> String {
     let is_qualified = table.split(['[', ']']).step_by(2).any(|unquoted| unquoted.contains('.'));
     let schema = if is_qualified { "" } else { r"dbo\." };
-    schema.to_owned() + &pattern(&table.trim().replace(['[', ']'], ""), true)
+    schema.to_owned() + &wildcard_pattern(&table.trim().replace(['[', ']'], ""))
 }
 
 #[cfg(test)]

@@ -1,0 +1,138 @@
+//! Waits for a source's barrier, and for a sink to reach it. `highwater verify` uses both too.
+
+use std::time::{Duration, Instant};
+
+use axum::http::Method;
+use serde_json::{Value, json};
+
+use super::{own_path, path};
+use crate::cli::api::Api;
+use crate::error::{CliError, Exit};
+use crate::output::{items, plain};
+
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Maximum time for which the server may be unreachable, such as during a restart.
+const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The error codes of a server that is starting, or whose group is changing.
+const TRANSIENT: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
+
+pub(crate) const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
+
+/// Repeats requests that are safe to repeat while the server is unavailable.
+pub(crate) async fn through_outage<T>(
+    mut request: impl AsyncFnMut() -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    let mut since = None;
+    loop {
+        match request().await {
+            Err(error)
+                if (error.exit == Exit::Unreachable || TRANSIENT.contains(&&*error.code))
+                    && since.get_or_insert_with(Instant::now).elapsed() < OUTAGE_TIMEOUT =>
+            {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// A barrier that a source has reached.
+pub(crate) struct Reached {
+    /// The source's trail, or `None` if it writes per-table topics.
+    pub(crate) trail: Option<String>,
+    /// The trail's end offset.
+    pub(crate) offset: u64,
+    /// The `table` and `reason` of each stale table.
+    pub(crate) stale_tables: Vec<Value>,
+}
+
+/// Waits until a source has written everything that was committed before this call.
+///
+/// # Errors
+/// [`UNSUPPORTED`] if the server or the source has no barriers.
+pub(crate) async fn barrier(api: &Api, source: &str) -> Result<Reached, CliError> {
+    let (path, mut body) = (own_path(source, "/barrier"), json!({}));
+    loop {
+        let answer =
+            match through_outage(async || api.call(Method::POST, &path, Some(&body)).await).await {
+                Ok(answer) => answer,
+                // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
+                Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
+                    let is_unknown =
+                        api.get(&path).await.is_err_and(|probe| probe.exit == Exit::NotFound);
+                    return Err(if is_unknown { outdated_server() } else { error });
+                }
+                Err(error) => return Err(error),
+            };
+        if answer["state"] == "reached" {
+            return Ok(Reached {
+                trail: answer["trail"].as_str().map(str::to_owned),
+                offset: number(&answer["offset"]).unwrap_or(0),
+                stale_tables: items(&answer["stale_tables"]).to_vec(),
+            });
+        }
+        body["barrier"] = answer["barrier"].clone();
+    }
+}
+
+fn outdated_server() -> CliError {
+    CliError::unchanged(
+        Exit::Refused,
+        UNSUPPORTED,
+        "the server is older than 0.3.0, and has no barriers",
+    )
+    .remedy("upgrade the server, or omit --connector")
+}
+
+/// Waits until a sink's target has confirmed every record of its trail before the offset `end`.
+pub(crate) async fn confirmed(api: &Api, sink: &str, end: u64) -> Result<(), CliError> {
+    while !through_outage(async || has_confirmed(api, sink, end).await).await? {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn has_confirmed(api: &Api, sink: &str, end: u64) -> Result<bool, CliError> {
+    if sink_offset(api, sink).await?.unwrap_or(0) >= end {
+        return Ok(true);
+    }
+    // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
+    // the remaining records is slow, so it is not done during a known backlog.
+    let overview = api.get(&own_path(sink, "/overview")).await?;
+    if number(&overview["lag_records"]).is_some_and(|records| records > 0) {
+        return Ok(false);
+    }
+    let trail = trail_end(api, sink).await?;
+    Ok(trail.is_drained && trail.offset >= end)
+}
+
+/// The end of a sink's trail.
+pub(super) struct TrailEnd {
+    pub(super) offset: u64,
+    /// Whether the sink has committed every record before the end.
+    is_drained: bool,
+}
+
+pub(super) async fn trail_end(api: &Api, sink: &str) -> Result<TrailEnd, CliError> {
+    // Planning a move changes nothing, and no record is later than this time.
+    let (path, target) = (own_path(sink, "/offsets/plan"), json!({ "to": "9000-01-01T00:00:00Z" }));
+    let plan = api.call(Method::POST, &path, Some(&target)).await?;
+    Ok(TrailEnd {
+        offset: number(&plan["to"]["offset"]["kafka_offset"]).unwrap_or(0),
+        is_drained: plan["skipped"]["records"] == "0" && plan["skipped"]["certainty"] == "exact",
+    })
+}
+
+pub(super) async fn stored_offset(api: &Api, connector: &str) -> Result<Value, CliError> {
+    Ok(api.get(&path(connector, "/offsets")).await?["offsets"][0]["offset"].clone())
+}
+
+pub(super) async fn sink_offset(api: &Api, sink: &str) -> Result<Option<u64>, CliError> {
+    Ok(number(&stored_offset(api, sink).await?["kafka_offset"]))
+}
+
+pub(super) fn number(value: &Value) -> Option<u64> {
+    plain(value).parse().ok()
+}

@@ -1,0 +1,129 @@
+//! Chooses the settings with which a pipeline's target follows the migrations of its source.
+
+use axum::http::Method;
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use serde_json::{Value, json};
+
+use crate::cli::api::{Api, segment};
+use crate::error::CliError;
+use crate::output::{items, plain};
+
+/// The sink's key for changes to the target's tables.
+pub(super) const KEY: &str = "schema.evolution";
+
+/// The value of [`KEY`] with which the sink applies schema changes by the ids of tables and columns.
+pub(super) const FOLLOW: &str = "follow";
+
+fn is_set(config: &Value, key: &str, value: &str) -> bool {
+    config[key].as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
+}
+
+/// Returns true if a sink's configuration applies schema changes.
+pub(super) fn follows(sink: &Value) -> bool {
+    is_set(sink, KEY, FOLLOW)
+}
+
+/// A pipeline's configurations, as they are stored and as the arguments change them.
+pub(super) struct Pipeline<'a> {
+    pub(super) source: &'a Value,
+    pub(super) sink: &'a Value,
+    pub(super) is_source_new: bool,
+    pub(super) is_sink_new: bool,
+    /// Whether the arguments set [`FOLLOW_IDS_KEY`].
+    pub(super) is_source_setting_given: bool,
+}
+
+/// The settings that the server knows. Release 0.2.0 knows neither.
+#[derive(Clone, Copy, Default)]
+struct Support {
+    sink: bool,
+    source: bool,
+}
+
+/// The settings that the command adds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Evolution {
+    /// Whether the sink gets [`FOLLOW`].
+    pub(super) sets_sink: bool,
+    /// The source's new value of [`FOLLOW_IDS_KEY`].
+    pub(super) consumers_follow_ids: Option<bool>,
+}
+
+impl Evolution {
+    pub(super) async fn choose(api: &Api, pipeline: &Pipeline<'_>) -> Result<Self, CliError> {
+        let mut support = Support::default();
+        if pipeline.is_sink_new {
+            support.sink = accepts_follow(api).await?;
+        }
+        if pipeline.is_source_new {
+            let class = segment(&plain(&pipeline.source["connector.class"]));
+            let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
+            support.source = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
+        }
+        Self::decide(pipeline, support)
+    }
+
+    fn decide(pipeline: &Pipeline<'_>, support: Support) -> Result<Self, CliError> {
+        let sets_sink = pipeline.is_sink_new && support.sink && pipeline.sink[KEY].is_null();
+        let sink_follows = sets_sink || follows(pipeline.sink);
+        // A sink that knows only names needs the second read after a rename.
+        let omits_second_read = is_set(pipeline.source, FOLLOW_IDS_KEY, "true");
+        let consumers_follow_ids = match pipeline.is_source_setting_given {
+            true if omits_second_read && !sink_follows => {
+                let what = format!("{FOLLOW_IDS_KEY}=true needs a sink with {KEY}={FOLLOW}");
+                return Err(CliError::usage(what).remedy(format!("add --sink-set {KEY}={FOLLOW}")));
+            }
+            true => None,
+            false if !sink_follows => omits_second_read.then_some(false),
+            // An existing source may have other consumers.
+            false => (pipeline.is_source_new && support.source).then_some(true),
+        };
+        Ok(Self { sets_sink, consumers_follow_ids })
+    }
+}
+
+async fn accepts_follow(api: &Api) -> Result<bool, CliError> {
+    let config = json!({ "connector.class": "SqlSink", KEY: FOLLOW });
+    let verdict =
+        api.call(Method::PUT, "/connector-plugins/SqlSink/config/validate", Some(&config)).await?;
+    let mut values = items(&verdict["configs"]).iter().map(|key| &key["value"]);
+    Ok(values.any(|value| value["name"] == KEY && items(&value["errors"]).is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_connectors_get_the_settings_and_they_stay_consistent() {
+        let (plain, follow, basic) = (json!({}), json!({ KEY: FOLLOW }), json!({ KEY: "basic" }));
+        let by_id = json!({ FOLLOW_IDS_KEY: "true" });
+        for (source, sink, [is_source_new, is_sink_new, is_supported], sets_sink, expected) in [
+            (&plain, &plain, [true, true, true], true, Some(true)),
+            (&plain, &plain, [true, true, false], false, None),
+            (&plain, &basic, [true, true, true], false, None),
+            (&plain, &plain, [false, false, true], false, None),
+            (&plain, &plain, [false, true, true], true, None),
+            (&plain, &plain, [true, false, true], false, None),
+            (&by_id, &follow, [false, false, true], false, None),
+            (&by_id, &basic, [false, false, true], false, Some(false)),
+        ] {
+            let mut pipeline = Pipeline {
+                source,
+                sink,
+                is_source_new,
+                is_sink_new,
+                is_source_setting_given: false,
+            };
+            let support = Support { sink: is_supported, source: is_supported };
+            let chosen = Evolution::decide(&pipeline, support).unwrap();
+            assert_eq!(
+                chosen,
+                Evolution { sets_sink, consumers_follow_ids: expected },
+                "{source} {sink}"
+            );
+            pipeline.is_source_setting_given = true;
+            assert_eq!(Evolution::decide(&pipeline, support).is_err(), expected == Some(false));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Decides when the target of `--until-caught-up` has caught up (rule U7).
+
+use serde_json::Value;
+
+use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
+use super::copies::{Copies, TargetState};
+use super::{Connectors, STATEMENT_TIMEOUT, log_position, own_path, path};
+use crate::cli::api::Api;
+use crate::cli::capture::RETRY;
+use crate::cli::connector::outcome::failure;
+use crate::cli::endpoint::Endpoint;
+use crate::error::{CliError, Exit};
+use crate::output::{self, items, plain, shell_word};
+use crate::record_text::printable;
+
+/// The wait for a target. It waits for fixed positions, which are reached even if the source never
+/// stops changing.
+pub(super) struct Goal<'a> {
+    source: &'a mut Endpoint,
+    copies: Copies<'a>,
+    has_barriers: bool,
+}
+
+impl<'a> Goal<'a> {
+    pub(super) const fn new(source: &'a mut Endpoint, copies: Copies<'a>) -> Self {
+        Self { source, copies, has_barriers: true }
+    }
+
+    /// Waits until the target has everything that was committed before this call.
+    pub(super) async fn reach(&mut self, api: &Api, names: Connectors<'_>) -> Result<(), CliError> {
+        loop {
+            let end = self.trail_end(api, names).await?;
+            catch_up::confirmed(api, names.sink, end).await?;
+            let state = loop {
+                match through_outage(async || self.target_state(api, names).await).await? {
+                    TargetState::Behind => tokio::time::sleep(POLL_INTERVAL).await,
+                    state => break state,
+                }
+            };
+            if state == TargetState::Complete {
+                return through_outage(async || no_stale_table(api, names.source).await).await;
+            }
+        }
+    }
+
+    /// Waits for the source connector, and returns the offset that the sink must reach.
+    async fn trail_end(&mut self, api: &Api, names: Connectors<'_>) -> Result<u64, CliError> {
+        while self.has_barriers {
+            match catch_up::barrier(api, names.source).await {
+                Ok(reached) => {
+                    return match reached.stale_tables.first() {
+                        Some(table) => Err(incomplete(names.source, table, "stale")),
+                        None => Ok(reached.offset),
+                    };
+                }
+                // The supervision of the connector prints a warning meanwhile.
+                Err(error) if error.code == "CONNECTOR_NOT_RUNNING" => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                Err(error) if error.code == UNSUPPORTED => {
+                    output::note(&format!(
+                        "warning  {}; a table or migration that the connector has not noticed yet is not waited for",
+                        error.what
+                    ));
+                    self.has_barriers = false;
+                }
+                Err(error) => {
+                    let status = api.get(&path(names.source, "/status")).await.unwrap_or_default();
+                    return Err(failure(names.source, &status, RETRY).unwrap_or(error));
+                }
+            }
+        }
+        log_position::wait(api, names.source, self.source).await?;
+        Ok(through_outage(async || catch_up::trail_end(api, names.sink).await).await?.offset)
+    }
+
+    async fn target_state(
+        &mut self,
+        api: &Api,
+        names: Connectors<'_>,
+    ) -> Result<TargetState, CliError> {
+        // A session from before a long snapshot may have been closed as idle.
+        let mut source = self.source.connect(STATEMENT_TIMEOUT).await?;
+        let offset = catch_up::sink_offset(api, names.sink).await?;
+        self.copies.check(api, names, &mut source, offset).await
+    }
+}
+
+/// Fails if a table is stale, or its last snapshot has failed.
+async fn no_stale_table(api: &Api, source: &str) -> Result<(), CliError> {
+    let status = api.get(&path(source, "/status")).await?;
+    if let Some(table) = items(&status["tasks"][0]["highwater"]["stale_tables"]).first() {
+        return Err(incomplete(source, table, "stale"));
+    }
+    let report = api.get(&own_path(source, "/snapshots")).await?;
+    let is_bad = |entry: &&Value| entry["state"] == "failed" || entry["state"] == "stale";
+    match items(&report["tables"]).iter().find(is_bad) {
+        Some(entry) => Err(incomplete(source, entry, &plain(&entry["state"]))),
+        None => Ok(()),
+    }
+}
+
+fn incomplete(source: &str, entry: &Value, state: &str) -> CliError {
+    let (table, reason) = (plain(&entry["table"]), plain(&entry["reason"]));
+    let what = format!("the snapshot of {table} is {state}: {reason}");
+    CliError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
+        .kept("both connectors, which continue to run")
+        .remedy(format!(
+            "fix the cause, then run highwater snapshot {source} {}",
+            shell_word(&table)
+        ))
+}

@@ -1,0 +1,104 @@
+//! Builds the configuration of a PostgreSQL connector from a URL in libpq's format.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_database::DatabaseUrl;
+use highwater_database::postgres::url_keys;
+
+const DATABASE: &str = "database.dbname";
+
+/// The URL syntax of this source.
+pub(crate) struct Url;
+
+impl UrlForm for Url {
+    fn schemes(&self) -> &'static [&'static str] {
+        &["postgres", "postgresql"]
+    }
+
+    fn syntax(&self) -> &'static str {
+        "postgres://USER@HOST:PORT/DATABASE"
+    }
+
+    fn password_variable(&self) -> &'static str {
+        "PGPASSWORD"
+    }
+
+    fn database_key(&self) -> &'static str {
+        DATABASE
+    }
+
+    fn settings(
+        &self,
+        url: &str,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<UrlSettings, String> {
+        let connection = url_keys(&DatabaseUrl::parse(url)?, environment)?;
+        let database = connection.get(DATABASE).cloned().unwrap_or_default();
+        Ok(UrlSettings { database, connection, has_several_databases: false })
+    }
+
+    fn table_settings(&self, _database: &str, tables: &[String]) -> BTreeMap<String, String> {
+        let patterns: Vec<_> = tables.iter().map(|table| table_pattern(table)).collect();
+        [("table.include.list".to_owned(), patterns.join(","))].into()
+    }
+
+    fn defaults(&self, connector: &str) -> BTreeMap<String, String> {
+        // The default names are Debezium's, and a second connector would collide with them.
+        let own = format!("highwater_{}", connector.to_ascii_lowercase().replace(['-', '.'], "_"));
+        let keys =
+            [("connector.class", "postgres"), ("slot.name", &own), ("publication.name", &own)];
+        keys.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+    }
+
+    fn retention_note(&self) -> &'static str {
+        "The database then keeps its WAL until you run this command again."
+    }
+
+    fn needs_release(&self) -> bool {
+        true
+    }
+}
+
+/// Returns the regular expression that matches only this table. `*` stands for any text.
+fn table_pattern(table: &str) -> String {
+    let is_qualified = table.split('"').step_by(2).any(|unquoted| unquoted.contains('.'));
+    let schema = if is_qualified { "" } else { r"public\." };
+    schema.to_owned() + &wildcard_pattern(&table.trim().replace('"', ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keys(url: &str) -> Result<BTreeMap<String, String>, String> {
+        let environment = |name: &str| (name == "PGPASSWORD").then(|| "from-env".to_owned());
+        Ok(Url.settings(url, &environment)?.connection)
+    }
+
+    #[test]
+    fn the_url_overrides_the_environment() {
+        assert_eq!(keys("postgres://u@h/d").unwrap()["database.password"], "from-env");
+        let given = keys("postgres://u:p@h/d?sslmode=verify-full&connect_timeout=5").unwrap();
+        let values = ["password", "sslmode", "connect.timeout.ms"]
+            .map(|key| &given[&format!("database.{key}")]);
+        assert_eq!(values, ["p", "verify-full", "5000"]);
+    }
+
+    #[test]
+    fn missing_or_unsupported_url_part_is_named() {
+        assert!(keys("postgres://h/d").unwrap_err().contains("no user"));
+        assert!(keys("postgres://u@h").unwrap_err().contains("no database"));
+        assert!(keys("postgres://u@h/d?sslmod=require").unwrap_err().contains("sslmod;"));
+        for url in ["postgres://u@h/d?password=Top&Secret=1", "postgres://u:12/c?Secret=e@h/d"] {
+            assert!(keys(url).is_ok() || !keys(url).unwrap_err().contains("Secret"));
+        }
+    }
+
+    #[test]
+    fn table_names_are_text_and_not_expressions() {
+        assert_eq!(table_pattern(" orders"), r"public\.orders");
+        assert_eq!(table_pattern("billing.*"), r"billing\..*");
+        assert_eq!(table_pattern(r#""a.b$""#), r"public\.a\.b\$");
+    }
+}

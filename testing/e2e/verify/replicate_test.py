@@ -1,0 +1,62 @@
+"""The base class of the tests that run `highwater replicate`: a server, and a shell that reaches it."""
+
+import os
+import re
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+from typing import ClassVar
+
+from testing.e2e.verify.engines import ENVIRONMENT, PASSWORD, TIMEOUT, Schema, binary
+from testing.support import processes
+from testing.support.kafka import Embedded
+from testing.support.server import Server
+
+TABLES = """CREATE TABLE orders (id int PRIMARY KEY, n int, note varchar(20)); CREATE TABLE other (id int PRIMARY KEY);
+    INSERT INTO orders VALUES (1, 0, 'é'), (2, 0, NULL);"""
+
+
+class ReplicateTest(unittest.TestCase):
+    folder: ClassVar[Path]
+    server: ClassVar[Server]
+    environment: ClassVar[dict[str, str]]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="hw-replicate.")))
+        http, kafka = processes.free_ports(2)
+        cls.server = Server(str(binary()), cls.folder, Embedded(cls.folder, kafka), http)
+        cls.addClassCleanup(cls.server.stop)
+        cls.server.configure("worker.offset_flush_interval_ms = 100")
+        cls.server.start()
+        cls.environment = ENVIRONMENT | {
+            "PATH": f"{binary().parent}{os.pathsep}{os.environ['PATH']}",
+            "HIGHWATER_URL": f"http://{cls.server.http}",
+            "HIGHWATER_BOOTSTRAP": cls.server.kafka,
+        }
+
+    def shell(self, command: str, exit_code: int = 0) -> str:
+        done = subprocess.run(
+            ["sh", "-c", command], env=self.environment, stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT,
+        )  # fmt: skip
+        self.assertEqual(done.returncode, exit_code, f"{command}\n{done.stdout}")
+        return done.stdout
+
+    def replicate(
+        self, source: Schema | str, target: Schema | str, flags: str = "--until-caught-up", exit_code: int = 0
+    ) -> str:
+        urls = [it if isinstance(it, str) else it.url() for it in (source, target)]
+        printed = self.shell(f"highwater replicate {urls[0]} {urls[1]} {flags}", exit_code)
+        self.assertNotIn(PASSWORD, printed)
+        return printed
+
+    def paste(self, label: str, printed: str, flags: str = "") -> str:
+        [command] = re.findall(rf"^{label} +(.*)", printed, re.MULTILINE)
+        return self.shell(f"PGPASSWORD={PASSWORD} MYSQL_PWD={PASSWORD} {command} {flags}")
+
+    def pair(self, *engines: str) -> tuple[Schema, Schema]:
+        source, target = (Schema.create(engine) for engine in engines)
+        source.run(TABLES)
+        return source, target
