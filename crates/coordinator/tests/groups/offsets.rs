@@ -1,7 +1,5 @@
 //! Tests of the limits, deletion and expiry of committed offsets.
 
-use std::time::Duration;
-
 use highwater_coordinator::GroupSettings;
 use highwater_protocol::{
     ErrorCode, OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -141,11 +139,5 @@ async fn group_without_offsets_is_removed_at_the_next_expiry_check() {
 }
 
 async fn until(mut holds: impl FnMut() -> bool) {
-    for _ in 0..1_000 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("it does not come to that within 10 s");
+    highwater_testkit::until_async("the condition", async || holds().then_some(())).await;
 }

@@ -2,17 +2,13 @@
 
 // suite: part=apache full
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use highwater_testkit::KafkaNode;
+use highwater_testkit::http::get;
+use highwater_testkit::{HighwaterServer, KafkaNode, until};
 
-use crate::process::cluster::{Server, highwater};
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::process::cluster::highwater;
 
 fn serve(kafka: impl ToString, config: Option<&str>) -> Command {
     let kafka = &kafka.to_string();
@@ -54,10 +50,10 @@ fn server_runs_over_sasl_ssl_once_its_user_has_acls() {
     let group = ["literal", "--group", "highwater", "--operation", "Read"];
     node.tool(&[&user[..], &group].concat());
 
-    let server = Server::start(serve(node.address, Some(&config)));
+    let server = HighwaterServer::start(serve(node.address, Some(&config)));
     let described = format!("Kafka at {}, over TLS, as user app with SCRAM-SHA-512", node.address);
-    assert!(server.said.contains(&described), "{}", server.said);
-    assert!(!server.said.contains("data folder"), "{}", server.said);
+    assert!(server.banner.contains(&described), "{}", server.banner);
+    assert!(!server.banner.contains("data folder"), "{}", server.banner);
     let list = highwater(&["connector", "list", "--url", &server.url]).output().unwrap();
     assert!(String::from_utf8_lossy(&list.stdout).contains("no connectors"));
     let doctor = highwater(&["doctor", "--url", &server.url]).output().unwrap();
@@ -76,14 +72,10 @@ fn unreachable_cluster_is_awaited_and_the_reason_is_reported() {
     let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mut command = highwater(&["server", "--kafka", &dead.to_string(), "--http-listen"]);
     let mut child = command.arg(http.to_string()).stderr(Stdio::null()).spawn().unwrap();
-    let since = Instant::now();
-    let ready = loop {
+    let ready = until("the reason is reported", || {
         let ready = get(&http.to_string(), "/highwater/v1/health/ready");
-        if ready.contains("refused") || since.elapsed() > WAIT_TIMEOUT {
-            break ready;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    };
+        ready.starts_with("HTTP/").then_some(ready).filter(|ready| ready.contains("refused"))
+    });
     assert!(child.try_wait().unwrap().is_none(), "it waits");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
     assert!(ready.contains(&format!("no broker at {dead} responded")), "{ready}");
@@ -106,15 +98,6 @@ fn is_empty(dir: &Path) -> bool {
     std::fs::read_dir(dir).unwrap().next().is_none()
 }
 
-fn get(address: &str, path: &str) -> String {
-    let Ok(mut connection) = TcpStream::connect(address) else { return String::new() };
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    let mut answer = String::new();
-    let _ = connection.write_all(request.as_bytes());
-    let _ = connection.read_to_string(&mut answer);
-    answer
-}
-
 #[test]
 fn doctor_reports_unsafe_state_topic_settings() {
     let node = KafkaNode::start(&[]);
@@ -124,7 +107,7 @@ fn doctor_reports_unsafe_state_topic_settings() {
     make("highwater.configs", &["--partitions", "3", "--config", "cleanup.policy=compact"]);
     let unclean = "unclean.leader.election.enable=true";
     make("highwater.offsets", &["--config", "cleanup.policy=delete", "--config", unclean]);
-    let server = Server::start(serve(node.address, None));
+    let server = HighwaterServer::start(serve(node.address, None));
     let doctor = || {
         let mut command = highwater(&["doctor", "--output", "json", "--url", &server.url]);
         let output = command.output().unwrap();
@@ -172,9 +155,5 @@ fn doctor_reports_unsafe_state_topic_settings() {
     assert!(!has(&mended, "KAFKA_TOPIC_POLICY", "offsets"), "{mended:?}");
     assert!(!has(&mended, "KAFKA_TOPIC_UNCLEAN_ELECTION", "offsets"), "{mended:?}");
     node.tool(&["kafka-topics", "--delete", "--topic", "highwater.status"]);
-    let since = Instant::now();
-    while !has(&doctor().1, "KAFKA_TOPIC_GONE", "status") {
-        assert!(since.elapsed() < WAIT_TIMEOUT, "{:?}", doctor());
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    until("KAFKA_TOPIC_GONE", || has(&doctor().1, "KAFKA_TOPIC_GONE", "status").then_some(()));
 }

@@ -3,13 +3,12 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Output, Stdio};
 
-use highwater_testkit::PostgresServer;
+use highwater_testkit::{PostgresServer, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::first_hour::server;
 use crate::names::paste;
-use crate::process::waiting::until;
 use crate::process::{Server, highwater, text};
 
 const NAME: &str = "ann's shop";

@@ -9,9 +9,7 @@ mod limits;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,66 +17,25 @@ use bytes::Bytes;
 use highwater_kafka::{
     Admin, NewTopic, OutgoingRecord, Reader, Writer, WriterSettings, at_least_once,
 };
+use highwater_testkit::{Deadline, HighwaterServer, WAIT_TIMEOUT};
 
 use crate::power_loss::Disk;
 use crate::process::{highwater, text};
 
 const TOPICS: [&str; 3] = ["one", "two", "three"];
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Record values by topic and offset.
 type Records = BTreeMap<(&'static str, i64), Bytes>;
 
-/// A server on a simulated disk that the test controls. Killed when dropped.
-struct Server {
-    child: Child,
-    kafka: String,
-}
-
-impl Server {
-    fn start(disk: &Disk, ignored: &str) -> Option<Self> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
-        let errors = fs::File::options().create(true).append(true).open(errors(disk)).unwrap();
-        command
-            .args(["server", "--kafka-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"])
-            .arg("--data-dir")
-            .arg(data_dir(disk))
-            .env("HIGHWATER_LOG", "info")
-            .env("HW_POWER_IGNORE", ignored)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(errors);
-        let mut child = disk.attach(&mut command).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let kafka =
-            lines.find_map(|line| Some(line.strip_prefix("Kafka clients")?.trim().to_owned()));
-        match kafka {
-            Some(kafka) => Some(Self { child, kafka }),
-            None => {
-                child.wait().unwrap();
-                None
-            }
-        }
-    }
-
-    /// Sends SIGKILL and waits for the process.
-    fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-
-    fn terminate(mut self) {
-        let id = self.child.id().to_string();
-        assert!(Command::new("kill").arg(id).status().unwrap().success());
-        assert!(self.child.wait().unwrap().success());
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Starts a server on a simulated disk that ignores the calls named in `ignored`.
+fn start(disk: &Disk, ignored: &str) -> Result<HighwaterServer, String> {
+    let mut command =
+        highwater(&["server", "--kafka-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]);
+    let errors = fs::File::options().create(true).append(true).open(errors(disk)).unwrap();
+    command.arg("--data-dir").arg(data_dir(disk)).stderr(errors);
+    command.env("HIGHWATER_LOG", "info").env("HW_POWER_IGNORE", ignored);
+    disk.attach(&mut command);
+    HighwaterServer::try_start(command)
 }
 
 fn data_dir(disk: &Disk) -> PathBuf {
@@ -176,7 +133,7 @@ async fn read(kafka: &str) -> (Records, Vec<String>) {
 /// Runs a server under load until a simulated power loss. Returns the records that were
 /// acknowledged or read.
 async fn life(disk: &Disk, number: u64, ignored: &str) -> Records {
-    let server = Server::start(disk, ignored).expect("a server that starts");
+    let server = start(disk, ignored).expect("a server that starts");
     make_topics(&server.kafka).await;
     let time = Duration::from_millis(60 + number * 73 % 300);
     let mut tasks = Vec::new();
@@ -195,7 +152,7 @@ async fn life(disk: &Disk, number: u64, ignored: &str) -> Records {
 
 /// Restarts the server, and returns the known records that are missing.
 async fn lost(disk: &Disk, known: &Records, ignored: &str) -> Vec<String> {
-    let Some(server) = Server::start(disk, ignored) else { return vec!["no start".to_owned()] };
+    let Ok(server) = start(disk, ignored) else { return vec!["no start".to_owned()] };
     let (found, mut lost) = read(&server.kafka).await;
     let missing = known.iter().filter(|(place, value)| found.get(*place) != Some(value));
     lost.extend(missing.map(|(place, value)| format!("{place:?} {value:?}")));
@@ -230,7 +187,7 @@ async fn acknowledged_or_read_records_survive_power_losses() {
     // Check that the simulation saw every fsync: after a clean stop, the synced files must equal
     // the live ones. The lock file has no data, and a recovery point is only a lower bound that is
     // never synced itself.
-    Server::start(&disk, "").unwrap().terminate();
+    assert_eq!(start(&disk, "").unwrap().stop(), Some(0));
     let contents = |mut files: BTreeMap<PathBuf, Option<Vec<u8>>>| {
         assert!(files.remove(Path::new("data/.lock")).is_some());
         files.retain(|path, _| !path.ends_with("recovery-point"));
@@ -257,7 +214,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
     // Fail preallocation, a partly written batch or index, and the creation of a segment.
     for call in ["allocate", "allocate write", "create"] {
         let disk = Disk::new();
-        let server = Server::start(&disk, "").unwrap();
+        let server = start(&disk, "").unwrap();
         make_topics(&server.kafka).await;
         let mut producer = Producer::new(&server.kafka, "one");
         for _ in 0..50 {
@@ -268,10 +225,9 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
         for _ in 0..400 {
             producer.send(0).await;
         }
-        let since = Instant::now();
+        let deadline = Deadline::start();
         while !fs::read_to_string(errors(&disk)).unwrap().contains("LOG_NO_SPACE") {
-            assert!(since.elapsed() < WAIT_TIMEOUT, "{call}: nobody says that the disk is full");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            deadline.sleep(format!("{call}: nobody says that the disk is full")).await;
         }
         let (read_on, unread) = read(&server.kafka).await;
         assert!(unread.is_empty() && read_on.len() >= 50, "{call}: {unread:?}");
@@ -294,7 +250,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
 #[test]
 fn a_topic_that_does_not_fit_on_the_disk_is_reported_as_not_created() {
     let disk = Disk::new();
-    let server = Server::start(&disk, "").unwrap();
+    let server = start(&disk, "").unwrap();
     fs::write(disk.full(), "create").unwrap();
     let mut command = highwater(&["topic", "create", "new", "--kafka", &server.kafka]);
     let output = command.output().unwrap();

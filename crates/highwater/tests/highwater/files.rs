@@ -4,16 +4,14 @@ mod commands;
 mod folder;
 
 use std::fs::OpenOptions;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use highwater_kafka::{ReadRecord, Reader};
+use highwater_testkit::{WAIT_TIMEOUT, http, until};
 use serde_json::json;
 
-use crate::process::http;
-use crate::process::waiting::{WAIT_TIMEOUT, until};
 use crate::process::{Server, highwater};
 
 impl Server {
@@ -54,13 +52,6 @@ impl Server {
             let _ = runtime.block_on(reader.read_all(topic, partition, &mut each));
         }
         lines
-    }
-
-    /// Sends SIGTERM, waits for the process and returns its exit code.
-    fn end(mut self) -> Option<i32> {
-        let child = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &child]).status().unwrap().success());
-        until("the end", || self.child.try_wait().unwrap()).code()
     }
 }
 
@@ -240,7 +231,7 @@ fn file_is_copied_through_a_topic_across_kills() {
     judge(&lines, written, runs * (LIVES + 1));
     // Everything durable is committed, so a clean restart repeats nothing.
     let before = lines.len();
-    assert_eq!(server.end(), Some(0));
+    assert_eq!(server.stop(), Some(0));
     let server = Server::with_files(dir);
     append(&input(dir), written..written + 1);
     until("one line more", || whole(&output(dir)).0.contains(&written).then_some(()));
@@ -338,19 +329,8 @@ fn task_metrics_are_reported_and_removed_with_the_connector() {
 
 /// Sends a REST request, and returns the response's status and body.
 fn ask(server: &Server, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
-    let mut stream = TcpStream::connect(server.url.strip_prefix("http://").unwrap()).unwrap();
-    let length = body.len();
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-         Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
-    .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    (status, serde_json::from_str(body).unwrap_or_default())
+    let (status, body) = server.rest(method, path, body);
+    (status, serde_json::from_str(&body).unwrap_or_default())
 }
 
 /// Starts a server that copies ten lines through a topic into the file of `sink`.

@@ -7,14 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use highwater_kafka::{Pem, PemPlace, Tls};
-use highwater_testkit::Authority;
+use highwater_testkit::{Authority, Deadline, HighwaterServer};
 use serde_json::{Value, json};
 
-use crate::process::cluster::{Group, Server, highwater};
+use crate::process::cluster::{Group, highwater};
 use crate::process::https::ask;
-
-/// Timeout for any wait.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 const BEHALF: &str = "Highwater-On-Behalf-Of";
 
@@ -35,7 +32,7 @@ const WHOLE: Calls = Calls { ca: Some("ca.pem"), cert: Some("worker") };
 
 /// A server of the group.
 struct Worker {
-    _server: Server,
+    _server: HighwaterServer,
     port: u16,
 }
 
@@ -96,7 +93,7 @@ impl Bench {
         std::fs::write(&config, settings).unwrap();
         let mut command = highwater(&["server", "--config"]);
         command.arg(config);
-        Worker { _server: Server::start(command), port }
+        Worker { _server: HighwaterServer::start(command), port }
     }
 
     /// Sends a request with `user`'s client certificate. Headers may supply other credentials.
@@ -149,13 +146,13 @@ fn body(answer: &str) -> Value {
 
 /// Retries a request until the group has finished rebalancing and has a leader.
 async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16, String) {
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         let (status, answer) = ask().await;
         if status != 409 || body(&answer)["code"] != "WORKERS_REBALANCING" {
             return (status, answer);
         }
-        assert!(tokio::time::Instant::now() < deadline, "{answer}");
+        deadline.check(format_args!("{answer}"));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

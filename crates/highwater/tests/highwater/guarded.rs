@@ -3,14 +3,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use highwater_testkit::{Authority, Certificate};
+use highwater_testkit::{Authority, Certificate, Deadline, free_port};
 
 use crate::process::{Server, highwater, text};
-
-/// Timeout for any wait, generous enough for a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server with TLS and users.
 struct Guarded {
@@ -61,11 +58,6 @@ impl Guarded {
         }
         command.output().unwrap()
     }
-}
-
-/// Returns a free port. An advertised port must be known before the server starts.
-fn free_port() -> u16 {
-    std::net::TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port()
 }
 
 fn properties(ca: &Path, user: &str, password: &str) -> String {
@@ -123,9 +115,9 @@ fn users_authenticate_and_the_server_works_with_security_enabled() {
     let removed =
         highwater(&["user", "remove", "ann", "--users-file"]).arg(users).output().unwrap();
     assert!(removed.status.success(), "{}", text(&removed));
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while guarded.topic(ann, &["list"]).status.code() != Some(4) {
-        assert!(since.elapsed() < WAIT_TIMEOUT, "{}", text(&guarded.topic(ann, &["list"])));
+        deadline.check(format_args!("{}", text(&guarded.topic(ann, &["list"]))));
         std::thread::sleep(Duration::from_millis(200));
     }
     assert!(guarded.topic(root, &["list"]).status.success());

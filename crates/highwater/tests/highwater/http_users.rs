@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use highwater_kafka::{Pem, PemPlace, Tls};
-use highwater_testkit::Authority;
+use highwater_testkit::{Authority, Deadline};
 use serde_json::{Value, json};
 
 use crate::process::https;
@@ -306,15 +306,14 @@ async fn denied_request_stays_denied_with_disguised_path_or_method() {
     let (status, answer) =
         guarded.send("POST", "/connectors", &[("Authorization", &admin)], &new).await;
     assert_eq!(status, 201, "{answer}");
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let deadline = Deadline::start();
     while guarded
         .ask("get", "/connectors/-/offsets", Some(&admin))
         .await
         .1
         .contains("\"offsets\":[]")
     {
-        assert!(std::time::Instant::now() < deadline, "nothing is read");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        deadline.sleep("nothing is read").await;
     }
     let before = shown(&guarded, &admin).await;
     assert_eq!(before["task"][0], "RUNNING", "{before}");

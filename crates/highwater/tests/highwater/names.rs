@@ -2,12 +2,12 @@
 
 use std::process::{Command, Output};
 
+use highwater_testkit::{http, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::first_hour::server;
-use crate::process::waiting::until;
-use crate::process::{Server, http, text};
+use crate::process::{Server, text};
 
 fn create(server: &Server, dir: &TempDir, name: &str, topic: &str) -> Output {
     let config =

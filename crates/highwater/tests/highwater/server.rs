@@ -5,13 +5,11 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::process::http::get;
+use highwater_testkit::http::get;
+use highwater_testkit::until;
+
 use crate::process::{Server, highwater};
-
-/// Timeout for a server to start or stop, generous enough for a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn serve(data_dir: &Path, kafka: &str, http: &str) -> Command {
     let mut command =
@@ -27,29 +25,20 @@ impl Server {
 
     /// Sends SIGTERM and waits. Returns true if the exit code is 0.
     fn terminate(self) -> bool {
-        self.ends_after(&["TERM"]) == Some(0)
+        self.stop() == Some(0)
     }
 
     /// Sends the signals, each after the server has reacted to the previous one. Returns the exit
     /// code.
     fn ends_after(mut self, signals: &[&str]) -> Option<i32> {
-        let mut sent = signals.iter();
-        let since = Instant::now();
-        while since.elapsed() < WAIT_TIMEOUT {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
+        for (index, signal) in signals.iter().enumerate() {
+            // An earlier second signal would merge with the first.
+            until("the server is stopping", || (index == 0 || !self.is_ready()).then_some(()));
+            if self.child.try_wait().unwrap().is_none() {
+                self.signal(signal);
             }
-            // Wait until the server reports that it is stopping. An earlier second signal would
-            // merge with the first.
-            if (sent.len() == signals.len() || !self.is_ready())
-                && let Some(signal) = sent.next()
-            {
-                let (signal, child) = (format!("-{signal}"), self.child.id().to_string());
-                assert!(Command::new("kill").args([signal, child]).status().unwrap().success());
-            }
-            std::thread::sleep(Duration::from_millis(20));
         }
-        None
+        self.exit_code()
     }
 
     fn is_ready(&self) -> bool {
@@ -133,18 +122,8 @@ fn with_a_source_that_hangs(folder: &Path, bound: u32) -> (Server, TcpListener, 
         "database.hostname": "127.0.0.1", "database.port": "{port}", "database.user": "u",
         "database.dbname": "d", "database.connect.timeout.ms": "600000"}}}}"#
     );
-    let address = server.url.strip_prefix("http://").unwrap().to_owned();
-    let mut http = TcpStream::connect(&address).unwrap();
-    write!(
-        http,
-        "POST /connectors HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-    .unwrap();
-    let mut answer = String::new();
-    http.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 201"), "{answer}");
+    let (status, answer) = server.rest("POST", "/connectors", &body);
+    assert_eq!(status, 201, "{answer}");
     // Wait until the connector has tried to connect.
     drop(database.accept().unwrap());
     (server, database, errors)

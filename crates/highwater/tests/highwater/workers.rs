@@ -8,16 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use highwater_kafka::{ReadRecord, Reader};
+use highwater_testkit::{HighwaterServer, http, until};
 use serde_json::{Value, json};
 
-use crate::process::cluster::{Group, Server, highwater};
-use crate::process::http;
-use crate::process::waiting::until;
+use crate::process::cluster::{Group, highwater};
 
 /// The session timeout, at the broker's minimum.
 const SESSION: Duration = Duration::from_secs(6);
@@ -65,10 +63,10 @@ impl Bench {
         path
     }
 
-    fn server(&self) -> Server {
+    fn server(&self) -> HighwaterServer {
         let mut command = highwater(&["server", "--config"]);
         command.arg(self.settings());
-        Server::start(command)
+        HighwaterServer::start(command)
     }
 
     fn file(&self, connector: usize) -> PathBuf {
@@ -76,7 +74,7 @@ impl Bench {
     }
 
     /// Creates a connector for each file, and the file itself if it does not exist.
-    fn create(&self, server: &Server) {
+    fn create(&self, server: &HighwaterServer) {
         for connector in 0..CONNECTORS {
             OpenOptions::new().create(true).append(true).open(self.file(connector)).unwrap();
             let config = json!({
@@ -93,7 +91,7 @@ impl Bench {
         }
     }
 
-    fn delete(&self, server: &Server) {
+    fn delete(&self, server: &HighwaterServer) {
         for connector in 0..CONNECTORS {
             let name = format!("c{connector}");
             let mut delete = highwater(&["connector", "delete", &name, "--url", &server.url]);
@@ -199,7 +197,7 @@ fn number(record: &ReadRecord) -> usize {
 }
 
 /// Returns the worker that runs each connector's task, as `server` reports it.
-fn owners(server: &Server) -> BTreeMap<String, String> {
+fn owners(server: &HighwaterServer) -> BTreeMap<String, String> {
     let answer = http::get(&server.url, "/connectors?expand=status");
     let body = answer.split("\r\n\r\n").nth(1).unwrap_or_default();
     let Ok(Value::Object(connectors)) = serde_json::from_str(body) else { return BTreeMap::new() };
@@ -211,7 +209,7 @@ fn owners(server: &Server) -> BTreeMap<String, String> {
 }
 
 /// Waits until all tasks are running, spread over `workers` workers.
-fn spread(server: &Server, workers: usize) -> BTreeMap<String, String> {
+fn spread(server: &HighwaterServer, workers: usize) -> BTreeMap<String, String> {
     until("the work is shared out", || {
         let owners = owners(server);
         let names: BTreeSet<_> = owners.values().collect();
@@ -219,12 +217,7 @@ fn spread(server: &Server, workers: usize) -> BTreeMap<String, String> {
     })
 }
 
-fn signal(server: &Server, signal: &str) {
-    let child = server.child.id().to_string();
-    assert!(Command::new("kill").args([signal, &child]).status().unwrap().success());
-}
-
-fn id(server: &Server) -> String {
+fn id(server: &HighwaterServer) -> String {
     server.url.trim_start_matches("http://").to_owned()
 }
 
@@ -241,11 +234,11 @@ fn one_is_killed_and_one_stands_still(exactly_once: &'static str) {
     std::thread::scope(|scope| {
         scope.spawn(|| bench.append_until(&over));
         let killed = Instant::now();
-        signal(&one, "-KILL");
+        one.signal("KILL");
         spread(&two, 2);
         assert!(killed.elapsed() < SESSION + Duration::from_secs(15), "{:?}", killed.elapsed());
 
-        signal(&two, "-STOP");
+        two.signal("STOP");
         let owners = until("the tasks move", || {
             let owners = owners(&three);
             let all =
@@ -253,7 +246,7 @@ fn one_is_killed_and_one_stands_still(exactly_once: &'static str) {
             all.then_some(owners)
         });
         assert_eq!(owners.len(), CONNECTORS);
-        signal(&two, "-CONT");
+        two.signal("CONT");
         // The resumed server has lost all its tasks, and rejoins with a new assignment.
         spread(&three, 2);
         over.store(true, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use highwater_kafka::{
     Admin, Commit, Consumer, ConsumerSettings, ErrorCode, GroupOffsets, OffsetReset, Polled,
     Subscription, TopicPartition, WriterSettings, at_least_once,
 };
+use highwater_testkit::Deadline;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 
@@ -15,7 +16,6 @@ use crate::server::Server;
 
 /// The shortest session timeout that both brokers allow.
 const SESSION: Duration = Duration::from_secs(6);
-const LONG: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(50);
 
 fn topics(names: &[&str]) -> Subscription {
@@ -76,9 +76,9 @@ impl Member {
     }
 
     async fn until(&mut self, what: &str, mut done: impl FnMut(&Self) -> bool) {
-        let deadline = Instant::now() + LONG;
+        let deadline = Deadline::start();
         while !done(self) {
-            assert!(Instant::now() < deadline, "{what}: {:?} {:?}", self.held, self.read.len());
+            deadline.check(format_args!("{what}: {:?} {:?}", self.held, self.read.len()));
             self.poll().await;
         }
     }
@@ -103,9 +103,9 @@ impl Member {
 
 /// Polls both members until they own `counts` partitions.
 async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::start();
     while (one.held.len(), other.held.len()) != counts {
-        assert!(Instant::now() < deadline, "{:?} {:?}", one.held, other.held);
+        deadline.check(format_args!("{:?} {:?}", one.held, other.held));
         tokio::join!(one.poll(), other.poll());
     }
     assert!(one.held.is_disjoint(&other.held));
@@ -129,9 +129,9 @@ async fn two_members_share_and_one_takes_over_when_the_other_leaves(server: &mut
     one.holds(3).await;
     let mut other = Member::of(server, "sharing", "shared");
     // The member ids determine which one gets the extra partition.
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::start();
     while one.held.len() + other.held.len() != 3 || other.held.is_empty() || one.held.is_empty() {
-        assert!(Instant::now() < deadline);
+        deadline.check("both members hold partitions");
         tokio::join!(one.poll(), other.poll());
     }
     assert!(one.held.is_disjoint(&other.held));
@@ -139,9 +139,9 @@ async fn two_members_share_and_one_takes_over_when_the_other_leaves(server: &mut
     for partition in 0..3 {
         write(server, "shared", partition, 10).await;
     }
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::start();
     while one.read.len() + other.read.len() < 30 {
-        assert!(Instant::now() < deadline);
+        deadline.check("30 records are read");
         tokio::join!(one.poll(), other.poll());
     }
     assert_eq!((one.commit().await, other.commit().await), (Commit::Stored, Commit::Stored));
@@ -302,18 +302,18 @@ async fn librdkafka_shares_a_group_with_it(server: &mut Server) {
             .map(rdkafka::topic_partition_list::TopicPartitionListElem::partition)
             .collect()
     };
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::start();
     while one.held.len() != 2 || theirs(&other).len() != 2 {
-        assert!(Instant::now() < deadline, "{:?} {:?}", one.held, theirs(&other));
+        deadline.check(format_args!("{:?} {:?}", one.held, theirs(&other)));
         one.poll().await;
         let _ = tokio::task::block_in_place(|| other.poll(TICK));
     }
     let ours: BTreeSet<i32> = one.held.iter().map(|held| held.partition).collect();
     assert!(ours.is_disjoint(&theirs(&other)));
     one.consumer.leave().await;
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::start();
     while theirs(&other).len() != 4 {
-        assert!(Instant::now() < deadline);
+        deadline.check("the other member holds all partitions");
         let _ = tokio::task::block_in_place(|| other.poll(TICK));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::decode::DedupState;
@@ -13,11 +13,9 @@ use highwater_connector::{
     SourceTask, Start, TaskStore,
 };
 use highwater_mysql::MySqlConnector;
+use highwater_testkit::Deadline;
 use highwater_testkit::mysql::{Server, Session};
 use serde_json::Value;
-
-/// The timeout that ends a test whose source hangs. No result depends on a shorter wait.
-const TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Default)]
 pub(crate) struct Log {
@@ -216,15 +214,10 @@ impl Pipeline {
         &mut self,
         is_done: impl Fn(&Self) -> bool,
     ) -> Result<(), ConnectorError> {
-        let began = Instant::now();
+        let deadline = Deadline::start();
         self.poll().await?;
         while !is_done(self) {
-            assert!(
-                began.elapsed() < TIMEOUT,
-                "{:?} at {}",
-                self.task.as_ref().map(|it| it.activity()),
-                self.offset()
-            );
+            deadline.check(format_args!("{:?}", self.task.as_ref().map(|task| task.activity())));
             self.poll().await?;
         }
         Ok(())

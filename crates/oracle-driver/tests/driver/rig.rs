@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
@@ -15,6 +15,7 @@ use highwater_oracle::{OracleConnector, Session, SessionError, Sessions as _};
 use highwater_oracle_double::{Double, Grants, Instance, ListenerConfig};
 use highwater_oracle_driver::{Driver, Platform, Setup};
 use highwater_oracle_sim::{Simulation, SimulationSettings};
+use highwater_testkit::Deadline;
 use serde_json::Value;
 
 /// Timeout for events that must occur, long enough for a slow machine.
@@ -146,12 +147,12 @@ impl Running {
     /// Runs the database and polls the task until a record matches `is_wanted`, and returns that
     /// record.
     pub(crate) async fn until(&mut self, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
+        let deadline = Deadline::start();
         loop {
             if let Some(found) = self.came.iter().find(|came| is_wanted(came)) {
                 return found.clone();
             }
-            assert!(began.elapsed() < TEST_TIMEOUT, "it has not come: {}", self.task.activity());
+            deadline.check(format_args!("it has not come: {}", self.task.activity()));
             self.simulation.run(10);
             for item in self.task.poll().await.unwrap() {
                 let SourceItem::Record(record) = item else { continue };

@@ -14,7 +14,7 @@ use highwater_connector::{
     TableDescription, TaskStore,
 };
 use highwater_postgres::{Lsn, PostgresConnector};
-use highwater_testkit::PostgresServer;
+use highwater_testkit::{Deadline, PostgresServer};
 use serde_json::Value;
 use tokio_postgres::Client;
 
@@ -247,9 +247,9 @@ impl Rig {
 
     /// Polls until the slot's confirmed position is beyond `lsn`.
     pub(crate) async fn told(&mut self, lsn: Lsn) {
-        let begun = Instant::now();
+        let deadline = Deadline::start();
         while self.confirmed().await <= lsn {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "the slot stays at {}", self.confirmed().await);
+            deadline.check(format_args!("the slot passes {lsn}"));
             self.poll().await.unwrap();
         }
     }
@@ -379,9 +379,9 @@ impl Rig {
 
     /// Polls until `holds` returns true.
     pub(crate) async fn until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> bool) {
-        let begun = Instant::now();
+        let deadline = Deadline::start();
         while !holds(self) {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "waited in vain for {what}");
+            deadline.check(what);
             self.poll().await.unwrap_or_else(|error| panic!("waiting for {what}: {error}"));
         }
     }
@@ -403,9 +403,9 @@ impl Rig {
 
     /// Polls until the task fails, and returns the error.
     pub(crate) async fn fails(&mut self) -> ConnectorError {
-        let begun = Instant::now();
+        let deadline = Deadline::start();
         loop {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "no error came");
+            deadline.check("an error");
             if let Err(error) = self.poll().await {
                 return error;
             }

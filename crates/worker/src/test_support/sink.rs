@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use highwater_connector::{
 };
 use highwater_kafka::{NewTopic, OutgoingRecord, WriterSettings, at_least_once};
 use highwater_test_broker::{BrokerSettings, TestBroker};
+use highwater_testkit::Deadline;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -248,10 +249,10 @@ impl Rig {
     }
 
     pub(crate) async fn until(&self, what: &str, mut done: impl AsyncFnMut(&Self) -> bool) {
-        let deadline = Instant::now() + TEST_TIMEOUT;
+        let deadline = Deadline::start();
         while !done(self).await {
-            assert!(Instant::now() < deadline, "{what}: {:?}", self.shelves.shelf().durable);
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            let state = format!("{what}: {:?}", self.shelves.shelf().durable);
+            deadline.sleep(state).await;
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_log::Log;
@@ -15,7 +15,7 @@ use highwater_protocol::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
 use highwater_test_broker::{BrokerSettings, TestBroker};
-use highwater_testkit::KafkaNode;
+use highwater_testkit::{Deadline, KafkaNode};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -226,10 +226,9 @@ impl Side {
 
     /// Polls until the condition holds. Panics after 30 seconds.
     pub(crate) fn until(&mut self, what: &str, mut so: impl FnMut(&mut Self) -> bool) {
-        let end = Instant::now() + Duration::from_secs(30);
+        let deadline = Deadline::start();
         while !so(self) {
-            assert!(Instant::now() < end, "{}: not within 30 s: {what}", self.name);
-            std::thread::sleep(Duration::from_millis(2));
+            deadline.pause(format_args!("{}: {what}", self.name));
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_broker::{BrokerConfig, GroupSettings};
 use highwater_test_broker::BrokerSettings;
+use highwater_testkit::Deadline;
 use rdkafka::client::ClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::producer::{FutureProducer, FutureRecord};
@@ -122,9 +123,9 @@ impl Reader {
 
 /// Polls all readers until the condition holds.
 fn until(what: &str, readers: &mut [&mut Reader], holds: impl Fn(&[&mut Reader]) -> bool) {
-    let end = Instant::now() + SOON * 6;
+    let deadline = Deadline::start();
     while !holds(readers) {
-        assert!(Instant::now() < end, "not in time: {what}");
+        deadline.check(what);
         readers.iter_mut().for_each(|reader| reader.poll());
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use highwater_testkit::HighwaterServer;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::crash::checker::Ending;
@@ -14,7 +15,7 @@ use crate::crash::load::{Load, WAIT_TIMEOUT};
 use crate::crash::members;
 use crate::crash::numbers::Numbers;
 use crate::crash::reading::{self, LogContents};
-use crate::crash::server::{End, Home, Server};
+use crate::crash::server::{End, Home};
 use crate::crash::topics::{PLAIN, SOURCE, TOPICS, Topic, WRITTEN};
 use crate::crash::{idempotent, pipeline, topics, transactional};
 
@@ -44,7 +45,7 @@ impl Crew {
 
 pub struct Run {
     home: Home,
-    server: Option<Server>,
+    server: Option<HighwaterServer>,
     ledger: Shared,
     writers: Crew,
     pipelines: Crew,

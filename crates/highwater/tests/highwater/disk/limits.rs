@@ -4,25 +4,16 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::{fs, thread};
 
+use highwater_testkit::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::first_hour::server;
-use crate::process::waiting::until;
 use crate::process::{Server, highwater, text};
 
 fn call(server: &Server, method: &str, path: &str, body: &Value) -> (u16, String) {
-    let mut stream = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    let request = format!(
-        "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+    server.rest(method, path, &body)
 }
 
 fn get(server: &Server, path: &str) -> Value {

@@ -2,15 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use highwater_testkit::{Deadline, http};
 use serde_json::{Value, json};
 
-use crate::process::http;
 use crate::process::{Server, highwater};
-
-/// Timeout for any wait, generous enough for a busy machine.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct ServerFolder {
     dir: tempfile::TempDir,
@@ -63,20 +60,17 @@ impl ServerFolder {
 }
 
 fn answer(server: &Server, path: &str) -> Value {
-    let answer = http::get(&server.url, path);
-    let body = answer.split_once("\r\n\r\n").map_or("null", |(_, body)| body);
-    serde_json::from_str(body).unwrap_or_default()
+    serde_json::from_str(http::body(&http::get(&server.url, path))).unwrap_or_default()
 }
 
 fn until(server: &Server, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         let found = answer(server, path);
         if holds(&found) {
             return found;
         }
-        assert!(Instant::now() < deadline, "{path} stays {found}");
-        std::thread::sleep(Duration::from_millis(20));
+        deadline.pause(format_args!("{path} stays {found}"));
     }
 }
 

@@ -1,11 +1,11 @@
 //! A list shows no more than the routes of its items, for each role and for single grants.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use highwater_testkit::Deadline;
 use serde_json::json;
 
 use super::{Guarded, ROLES, body};
-use crate::process::waiting::WAIT_TIMEOUT;
 
 /// The users without a role, and their grants.
 const GRANTED: [(&str, &[&str]); 4] = [
@@ -115,10 +115,9 @@ impl Guarded {
         )
         .await;
         let status = format!("/connectors/connector-{number}/status");
-        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let deadline = Deadline::start();
         while !self.get("admin", &status).await.is_some_and(|answer| answer.contains("FAILED")) {
-            assert!(Instant::now() < deadline, "the task does not fail");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            deadline.sleep("the task does not fail").await;
         }
         let filter = json!({ "columnValues": { "customer": [format!("customer-{number}")] } });
         let stream = json!({ "source": { "topic": topic }, "rules": [{ "action": "include", "filter": filter }] });

@@ -1,7 +1,6 @@
-//! An Apache Kafka node and Highwater servers that use it, each in its own process.
+//! Settings for Highwater servers that share an Apache Kafka node.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use highwater_testkit::KafkaNode;
@@ -33,38 +32,7 @@ impl Group {
 }
 
 pub fn highwater(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
-    command.args(arguments).env("HIGHWATER_LOG", "error").stdin(Stdio::null());
+    let mut command = super::highwater(arguments);
+    command.env("HIGHWATER_LOG", "error");
     command
-}
-
-/// A server that uses the Kafka node. Killed when dropped.
-pub struct Server {
-    pub child: Child,
-    pub said: String,
-    pub url: String,
-}
-
-impl Server {
-    pub fn start(mut command: Command) -> Self {
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let mut said = String::new();
-        for line in lines {
-            let line = line.unwrap();
-            said.push_str(&line);
-            said.push('\n');
-            if let Some(url) = line.strip_prefix("REST and streams") {
-                return Self { child, said, url: url.trim().to_owned() };
-            }
-        }
-        panic!("the server ended with {}: {said}", child.wait().unwrap());
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }

@@ -1,12 +1,12 @@
 //! Helpers that run the real binary as a separate process.
 
 pub mod cluster;
-pub mod http;
 pub mod https;
-pub mod waiting;
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Output, Stdio};
+use std::ops::{Deref, DerefMut};
+use std::process::{Command, Output, Stdio};
+
+use highwater_testkit::HighwaterServer;
 
 pub fn highwater(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
@@ -20,44 +20,35 @@ pub fn text(output: &Output) -> String {
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// A running server, with the addresses from its banner. Killed when dropped.
-pub struct Server {
-    pub child: Child,
-    pub kafka: String,
-    pub url: String,
-}
+/// A running server, as a type of this crate so that each test module can add its own methods.
+pub struct Server(HighwaterServer);
 
 impl Server {
-    pub fn of(mut command: Command) -> Self {
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let mut fact = |label: &str| loop {
-            let line = lines.next().expect("the server says where it is").unwrap();
-            if let Some(value) = line.strip_prefix(label) {
-                break value.trim().to_owned();
-            }
-        };
-        let (kafka, url) = (fact("Kafka clients"), fact("REST and streams"));
-        Self { child, kafka, url }
+    pub fn of(command: Command) -> Self {
+        Self(HighwaterServer::start(command))
     }
 
-    /// Runs a command against this server.
-    pub fn run(&self, arguments: &[&str]) -> Output {
-        let mut command = highwater(arguments);
-        command.env("HIGHWATER_URL", &self.url).env("HIGHWATER_BOOTSTRAP", &self.kafka);
-        command.output().unwrap()
+    /// Sends SIGTERM, waits for the process and returns its exit code.
+    pub fn stop(self) -> Option<i32> {
+        self.0.stop()
     }
 
     /// Sends SIGKILL and waits for the process.
-    pub fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+    pub fn kill(self) {
+        self.0.kill();
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+impl Deref for Server {
+    type Target = HighwaterServer;
+
+    fn deref(&self) -> &HighwaterServer {
+        &self.0
+    }
+}
+
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut HighwaterServer {
+        &mut self.0
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_testkit::Deadline;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -76,10 +77,10 @@ async fn unresponsive_log_makes_the_worker_unhealthy_until_it_responds() {
     life.api.get("/health").await.expect(200);
     let (go_on, stands) = std::sync::mpsc::channel::<()>();
     threads.spawn(async move { stands.recv() });
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     let health = async || {
         let answer = life.api.call(Method::GET, "/health", None).await;
-        assert!(tokio::time::Instant::now() < deadline, "it stays {answer:?}");
+        deadline.check(format_args!("it stays {answer:?}"));
         answer
     };
     let stuck = loop {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use highwater_testkit::Deadline;
 use highwater_worker::{LogLevel, Logger, Loggers, ROOT, TopicTracking};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -210,14 +211,13 @@ async fn active_topics_survive_a_restart_until_they_are_reset() {
 
 /// Waits until connector `a` has these active topics.
 async fn until_topics(life: &TestWorker, wanted: Value) {
-    let deadline = tokio::time::Instant::now() + crate::support::bench::WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     loop {
         let topics = life.api.get("/connectors/a/topics").await.expect(200)["a"]["topics"].clone();
         if topics == wanted {
             return;
         }
-        assert!(tokio::time::Instant::now() < deadline, "they stay {topics}");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.sleep(format!("they stay {topics}")).await;
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use highwater_testkit::Deadline;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::support::bench::{Answer, Bench, TestWorker, WAIT_TIMEOUT, config, written};
+use crate::support::bench::{Answer, Bench, TestWorker, config, written};
 use crate::support::gate::Gate;
 use crate::support::source::Server;
 
@@ -115,10 +116,9 @@ async fn hanging_plan_does_not_block_reading_the_config_topic() {
     bench.server.checks.reached().await;
     bench.write_configs(&written("b", &config("crm"))).await;
     let names = async || life.api.get("/connectors").await.expect(200);
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     while names().await != json!(["a", "b"]) {
-        assert!(tokio::time::Instant::now() < deadline, "it is not read");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        deadline.sleep("it is not read").await;
     }
     bench.server.checks.open();
     for name in ["a", "b"] {

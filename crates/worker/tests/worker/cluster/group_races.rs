@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use highwater_kafka::{OffsetSpec, Tls};
 use highwater_protocol::ErrorCode;
+use highwater_testkit::Deadline;
 use highwater_worker::{ExactlyOnceSupport, Sharing, WorkerConfig};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::support::bench::{Bench, TestWorker, WAIT_TIMEOUT, config, written};
+use crate::support::bench::{Bench, TestWorker, config, written};
 use crate::support::clock::Clock;
 use crate::support::gate::Gate;
 use crate::support::group::Group;
@@ -84,9 +85,9 @@ impl Scene {
     async fn grows(&self, part: &str) {
         let before = self.end(part).await;
         self.bench.server.state().committed += 1;
-        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let deadline = Deadline::start();
         while self.end(part).await == before {
-            assert!(Instant::now() < deadline, "nothing of {part} is written");
+            deadline.check(format_args!("nothing of {part} is written"));
             sleep(HEARTBEAT).await;
         }
     }

@@ -7,6 +7,7 @@ use highwater_connector::Finding;
 use highwater_kafka::{
     Consumer, ConsumerSettings, OutgoingRecord, Subscription, Tls, WriterSettings, at_least_once,
 };
+use highwater_testkit::Deadline;
 use highwater_worker::{ExactlyOnceSupport, Sharing, Worker, WorkerConfig, WorkerError};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -151,10 +152,10 @@ async fn doctor_reports_a_worker_with_a_wrong_advertised_url() {
     let nowhere = listener().await.local_addr().unwrap();
     astray.sharing.as_mut().unwrap().url = format!("http://{nowhere}");
     let two = TestWorker::start_on(astray, &bench.server, at).await;
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     let expected = format!("worker {}", two.api.url.trim_start_matches("http://"));
     while unreached(&one).await != [expected.as_str()] {
-        assert!(tokio::time::Instant::now() < deadline, "it is not told");
+        deadline.check("it is not told");
     }
     assert_eq!(unreached(&two).await, [""; 0]);
     for life in [one, two] {
@@ -241,10 +242,9 @@ async fn recreated_connector_inherits_only_the_offsets() {
     for (deletes, creates) in [(&one, &two), (&two, &one)] {
         creates.api.create("a", parts("x,y,z,u", 4)).await.expect(201);
         spread(deletes, 4, 2).await;
-        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+        let deadline = Deadline::start();
         while offsets(deletes).await < 4 {
-            assert!(tokio::time::Instant::now() < deadline, "not all store what they have read");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            deadline.sleep("not all store what they have read").await;
         }
         deletes.api.call(Method::DELETE, "/connectors/a", None).await.expect(204);
         // Recreate it immediately, while the old tasks may still be stopping on the other worker.
@@ -291,10 +291,9 @@ async fn exactly_once_tasks_on_two_workers_do_not_fence_each_other() {
         lives[1].api.call(Method::PUT, "/connectors/a/config", Some(changed)).await.expect(200);
         let tasks = parts_of.split(',').count();
         let fenced = Some(json!({ "task-count": tasks }));
-        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+        let deadline = Deadline::start();
         while bench.newest("highwater.configs", "tasks-fencing-a").await != fenced {
-            assert!(tokio::time::Instant::now() < deadline, "those before are not fenced");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            deadline.sleep("those before are not fenced").await;
         }
         spread(&lives[0], tasks, 2).await;
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_kafka::{KafkaError, OutgoingRecord, ReadRecord, WriterSettings, at_least_once};
+use highwater_testkit::Deadline;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -168,10 +169,9 @@ async fn tasks_are_added_and_removed_with_the_configuration() {
 
     life.api.call(Method::DELETE, "/connectors/a", None).await.expect(204);
     let gone = async || newest(&bench, "highwater.status").await.is_empty();
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = Deadline::start();
     while !gone().await {
-        assert!(tokio::time::Instant::now() < deadline);
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.sleep("the statuses are removed").await;
     }
     assert_eq!(newest(&bench, "highwater.configs").await, BTreeMap::new());
     life.worker.shutdown().await;

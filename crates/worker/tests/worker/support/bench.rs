@@ -10,6 +10,7 @@ use highwater_kafka::{
 };
 use highwater_log::{FileSystem, Log};
 use highwater_test_broker::{BrokerSettings, TestBroker};
+use highwater_testkit::Deadline;
 use highwater_worker::{Plugin, Worker, WorkerConfig};
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
@@ -266,14 +267,13 @@ impl Api {
 
     /// Waits until the status satisfies `is`, and returns it.
     pub(crate) async fn until(&self, name: &str, is: impl Fn(&Value) -> bool) -> Value {
-        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+        let deadline = Deadline::start();
         loop {
             let status = self.get(&format!("/connectors/{name}/status")).await.body;
             if is(&status) {
                 return status;
             }
-            assert!(tokio::time::Instant::now() < deadline, "it stays {status}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            deadline.sleep(format!("it stays {status}")).await;
         }
     }
 
