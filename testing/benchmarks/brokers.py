@@ -1,5 +1,6 @@
 """The brokers that `make bench-log` compares: Highwater's embedded log and Apache Kafka, and a question."""
 
+import tempfile
 import os
 import socket
 import struct
@@ -9,6 +10,8 @@ import time
 from testing.benchmarks import measure
 from testing.support import processes
 from testing.support.paths import KAFKA_SCRIPT, REPOSITORY
+from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 TOPIC_TOOL = os.path.join(REPOSITORY, "testing", "peers", "kafka_clients", "topic.py")
 PATIENCE = 600
@@ -32,7 +35,7 @@ class Broker:
         """Starts it; the seconds until it answers."""
         began = time.monotonic()
         self.spawn()
-        processes.wait_until(f"{self.name} answers", PATIENCE, lambda: answers(self.broker), every=0.002)
+        wait_until(f"{self.name} answers", lambda: answers(self.broker), PATIENCE, every=0.002)
         return time.monotonic() - began
 
     def topic(self, name, partitions, *config):
@@ -58,19 +61,14 @@ class Highwater(Broker):
     name = "highwater"
 
     def __init__(self, binary, folder):
-        kafka, http = processes.free_ports(2)
-        self.broker = f"127.0.0.1:{kafka}"
-        self.data = os.path.join(folder, "highwater")
-        self.log = os.path.join(folder, "highwater.log")
-        self.command = [
-            binary, "server", "--data-dir", self.data, "--kafka-listen", self.broker,
-            "--http-listen", f"127.0.0.1:{http}",
-        ]  # fmt: skip
+        self.server = Server(binary, tempfile.mkdtemp(dir=folder))
+        self.broker, self.data, self.log = self.server.kafka, self.server.home.data, self.server.log
         self.child = None
 
     def spawn(self):
         """Starts the process."""
-        self.child = processes.start(self.command, self.log)
+        self.server.spawn()
+        self.child = self.server.child
 
     def pid(self):
         """Of the process."""

@@ -42,6 +42,7 @@ from testing.e2e.console import browser
 from testing.e2e.console.instance import Instance
 from testing.support import processes
 from testing.support.postgres import DATABASE, Postgres
+from testing.support.waiting import wait_until
 
 TARGETS = {
     "overview_ms": ("below", 400),
@@ -189,7 +190,7 @@ class Bench:
             def have_started() -> bool:
                 return "waiting" not in server.rest("GET", "/highwater/v1/overview")["counts"]
 
-            processes.wait_until("the connectors have started", PATIENCE, have_started, every=0.5)
+            wait_until("the connectors have started", have_started, PATIENCE, every=0.5)
             times, responses = zip(*(self.load_ms(chromium, server) for _ in range(LOADS)), strict=True)
             say(f"The overview loads in {times} ms")
             refreshes = [record(chromium, server, "/console/")] * sum(CONSOLES.values())
@@ -236,7 +237,7 @@ class Bench:
         server.create(NAME, config | {"topic.prefix": NAME})
         pace, deadline = measure.Pace(), time.monotonic() + PATIENCE
         with closing(http.client.HTTPConnection(server.http, timeout=60)) as metrics:
-            processes.wait_until("the first rows arrive", PATIENCE, lambda: acknowledged_records(metrics))
+            wait_until("the first rows arrive", lambda: acknowledged_records(metrics), PATIENCE)
             with consoles(server, refreshes):
                 # The last reading is left out, because the drain has ended at some unknown time before it.
                 while (count := acknowledged_records(metrics)) < self.rows:

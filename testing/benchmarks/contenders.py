@@ -7,7 +7,6 @@ import struct
 import subprocess
 import time
 
-from testing.support import kafka
 from testing.benchmarks import measure
 from testing.support import processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
@@ -261,8 +260,7 @@ class Highwater:
     def _start(self, slot):
         folder = os.path.join(self.folder, slot)
         os.makedirs(folder)
-        kafka_port, http_port = processes.free_ports(2)
-        server = Server(self.binary, folder, kafka.make("embedded", folder, kafka_port), http_port)
+        server = Server(self.binary, folder)
         server.start()
         return server
 

@@ -12,9 +12,10 @@ from testing.benchmarks import baseline
 from testing.benchmarks.brokers import ApacheKafka
 from testing.benchmarks.verdict import say
 from testing.peers.debezium.jdbc.jdbc_worker import JdbcWorker
-from testing.support import kafka, processes
+from testing.support import processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE, Postgres
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 from testing.support.websocket import WebSocket
 
 RATE = 1000
@@ -57,14 +58,13 @@ def connector(postgres: Postgres, name: str) -> dict[str, str]:
 def await_streaming(postgres: Postgres) -> None:
     """Waits until a connector reads its slot."""
     query = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
-    processes.wait_until("the connector streams", TIMEOUT, lambda: postgres.run(query) == "1")
+    wait_until("the connector streams", lambda: postgres.run(query) == "1", TIMEOUT)
 
 
 @contextmanager
 def highwater(postgres: Postgres, folder: Path, binary: str) -> Iterator[Iterator[str]]:
     """Runs a server with its embedded log, and yields the messages of a data stream."""
-    kafka_port, http_port = processes.free_ports(2)
-    server = Server(binary, str(folder), kafka.make("embedded", str(folder), kafka_port), http_port)
+    server = Server(binary, folder)
     try:
         server.start()
         config = connector(postgres, folder.name) | {"connector.class": "postgres"}

@@ -6,10 +6,9 @@ import shutil
 import subprocess
 import time
 
-from testing.support import kafka
-from testing.support import processes
 from testing.benchmarks.contenders import acknowledged_records
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 NAME = "shop"
 PATIENCE = 900
@@ -39,8 +38,7 @@ class Mining:
     def __init__(self, binary, folder, history, **settings):
         os.makedirs(folder)
         self.folder = folder
-        kafka_port, http_port = processes.free_ports(2)
-        self.server = Server(binary, folder, kafka.make("embedded", folder, kafka_port), http_port)
+        self.server = Server(binary, folder)
         self.config = {
             "connector.class": "oracle",
             "cdc.database.url": f"file:{history}",
@@ -75,12 +73,9 @@ class Mining:
     def wait(self, changes):
         """Waits until the log has acknowledged so many changes of the table."""
         metrics = http.client.HTTPConnection(self.server.http, timeout=60)
-        deadline = time.monotonic() + PATIENCE
         # Its own records are counted, too, but only the topic says which these are, and asking it is dearer.
-        while acknowledged_records(metrics) < changes or self.delivered() < changes:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"not mined in time: {self.status()}")
-            time.sleep(0.05)
+        is_mined = lambda: acknowledged_records(metrics) >= changes and self.delivered() >= changes
+        wait_until("the changes are mined", is_mined, PATIENCE, details=self.status)
         metrics.close()
 
     def delivered(self):
@@ -110,7 +105,7 @@ class Mining:
         began = time.monotonic()
         self.server.start()
         answers = time.monotonic()
-        processes.wait_until("the task is where it was", PATIENCE, lambda: self.facts() == before, every=0.005)
+        wait_until("the task is where it was", lambda: self.facts() == before, PATIENCE, every=0.005)
         return time.monotonic() - began, answers - began
 
     def stop(self):

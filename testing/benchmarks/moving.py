@@ -7,6 +7,7 @@ import time
 
 from testing.support import processes
 from testing.benchmarks import workers
+from testing.support.waiting import wait_until
 
 # File sources, each with a sink behind it.
 PAIRS = 4
@@ -67,7 +68,7 @@ def seconds(kind, folder, kafka, number):
     pair = [kind(folder, kafka.broker, f"{number}-{which}", number) for which in range(2)]
     try:
         names = start(pair, kafka, number, path)
-        wait = lambda what, condition: processes.wait_until(f"{kind.name}: {what}", PATIENCE, condition, every=0.01)
+        wait = lambda what, condition: wait_until(f"{kind.name}: {what}", condition, PATIENCE, every=0.01)
         wait("both workers run tasks", lambda: is_spread(pair[0], names))
         wait("all copies grow", lambda: all(copy.look() for copy in copies))
         processes.kill(pair[0].child)

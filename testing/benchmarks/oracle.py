@@ -24,8 +24,8 @@ import subprocess
 from testing.benchmarks import decoders
 from testing.benchmarks import measure
 from testing.benchmarks import mined
-from testing.support.paths import REPOSITORY
 from testing.benchmarks.verdict import main, report, say
+from testing.support.server import built
 
 TARGETS = {
     "decoding_of_debezium": ("at least", 5.0),
@@ -47,12 +47,7 @@ SMALL = {
 
 def build():
     """Highwater with a connector that reads redo out of a file."""
-    built = os.environ.get("HIGHWATER_BUILT")
-    if not built:
-        command = ["cargo", "build", "--locked", "--workspace", "--bins"]
-        subprocess.run(command, cwd=REPOSITORY, check=True)
-        built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
-    return os.path.join(built, "bench_oracle")
+    return os.path.join(built("--bins"), "bench_oracle")
 
 
 class Bench:

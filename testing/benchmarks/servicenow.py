@@ -17,13 +17,12 @@ import tempfile
 import time
 from urllib.parse import quote
 
-from testing.support import kafka
 from testing.benchmarks import measure
-from testing.support import processes
 from testing.demos.collect import end_of
 from testing.support.server import Server
 from testing.support.servicenow_instance import Instance, build
 from testing.benchmarks.verdict import main, report, say
+from testing.support.waiting import wait_until
 
 ROWS, PAGE, PER_SECOND = int(os.environ.get("HW_ROWS", 1_000_000)), 5_000, 2_000
 LATENCY, PERMITS, POLL, IDLE = 0.05, 8, 5, 60
@@ -52,10 +51,10 @@ class Bench:
         """Starts both anew."""
         say(what)
         self.stop()
-        folder, (kafka_port, http_port) = tempfile.mkdtemp(dir=self.folder), processes.free_ports(2)
+        folder = tempfile.mkdtemp(dir=self.folder)
         self.instance = Instance(self.simulator, os.path.join(folder, "instance.log"))
         self.instance.steer("switches", switches)
-        self.server = Server(self.binary, folder, kafka.make("embedded", folder, kafka_port), http_port)
+        self.server = Server(self.binary, folder)
         self.server.start()
 
     def fill(self, table, rows):
@@ -72,7 +71,7 @@ class Bench:
             return is_done(task.get("highwater", {}).get("facts", {}))
 
         self.server.rest("PUT", "/connectors/bench/config", config)
-        processes.wait_until("the connector is done", 1800, has_ended, every=0.1)
+        wait_until("the connector is done", has_ended, 1800, every=0.1)
         return self.instance.steer("journal")
 
     def read(self, tables, rows, keys):

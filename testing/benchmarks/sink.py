@@ -30,9 +30,9 @@ from testing.benchmarks.verdict import main, report, say
 from testing.demos.collect import end_of
 from testing.demos.replicate.engines import PostgresEngine
 from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
-from testing.support import kafka, processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import Server, build
+from testing.support.waiting import wait_until
 
 TARGETS = {"rate_of_debezium": ("at least", 3.0), "rate_of_psql": ("at least", 0.5), "peak_mb": ("below", 150.0)}
 TIMEOUT = 1800
@@ -123,8 +123,7 @@ class Bench:
         self.target = PostgresEngine(
             self.folder / "target", wal_level="replica", max_wal_size="16GB", shared_buffers="512MB"
         )
-        kafka_port, http_port = processes.free_ports(2)
-        self.highwater = Server(None, folder, kafka.make("embedded", folder, kafka_port), http_port)
+        self.highwater = Server(None, folder)
         self.connect = JdbcWorker(self.folder, self.highwater.kafka, JAVA)
         self.registry = start_registry()
         self.checksum = ""
@@ -195,7 +194,7 @@ class Bench:
                 "publication.autocreate.mode": "disabled",
             }
             self.highwater.rest("POST", "/connectors", {"name": name, "config": config | settings})
-            processes.wait_until(f"{topic} is filled", TIMEOUT, partial(self.is_filled, name, topic), every=0.5)
+            wait_until(f"{topic} is filled", partial(self.is_filled, name, topic), TIMEOUT, every=0.5)
             self.highwater.rest("PUT", f"/connectors/{name}/stop")
         self.source.stop()
 
@@ -245,7 +244,7 @@ class Bench:
                 raise RuntimeError(f"{name} stopped after {progress} changes: {error}")
         worker.rest("DELETE", f"/connectors/{name}")
         others = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend';"
-        processes.wait_until(f"{name} has disconnected", TIMEOUT, lambda: session.run(others) == ["1"])
+        wait_until(f"{name} has disconnected", lambda: session.run(others) == ["1"], TIMEOUT)
         session.close()
         return samples[1:]
 

@@ -26,12 +26,13 @@ from pathlib import Path
 from testing.benchmarks import measure
 from testing.benchmarks.contenders import acknowledged_records
 from testing.benchmarks.verdict import main, report, say
-from testing.e2e.sqlserver.sqlserver_pipeline import Connector, embedded_server
+from testing.e2e.sqlserver.sqlserver_pipeline import Connector
 from testing.peers.debezium.sqlserver.sqlserver_referee import ENGINE, classpath
 from testing.support import processes
 from testing.support.paths import TESTING
-from testing.support.server import build
+from testing.support.server import Server, build
 from testing.support.sqlserver_database import Double, restart_with_packages
+from testing.support.waiting import wait_until
 
 if __name__ == "__main__":
     restart_with_packages()
@@ -131,7 +132,7 @@ class Bench:
         before = self.polls()
         child: subprocess.Popen[bytes] = processes.start(command, self.folder / "debezium.log")
         self.stack.callback(processes.kill, child)
-        processes.wait_until("Debezium polls", 180, lambda: self.polls() > before + 1, every=0.2)
+        wait_until("Debezium polls", lambda: self.polls() > before + 1, 180, every=0.2)
         child.send_signal(signal.SIGSTOP)
         return child
 
@@ -153,7 +154,7 @@ class Bench:
     def start_highwater(self, name: str) -> Connector:
         """Starts a server, and stops its connector once that has stored its position."""
         (self.folder / name).mkdir()
-        server = embedded_server(self.binary, self.folder / name)
+        server = Server(self.binary, self.folder / name)
         self.stack.callback(server.kill)
         server.start()
         server.rest("POST", "/connectors", {"name": name, "config": self.config(name)})
@@ -169,7 +170,7 @@ class Bench:
         with closing(http.client.HTTPConnection(server.http)) as metrics:
             wanted, cpu = acknowledged_records(metrics) + self.rows, measure.cpu_us(server.child.pid)
             connector.resume()
-            processes.wait_until("the rows arrive", TIMEOUT, lambda: acknowledged_records(metrics) >= wanted, every=0.5)
+            wait_until("the rows arrive", lambda: acknowledged_records(metrics) >= wanted, TIMEOUT, every=0.5)
         cpu_us, peak = (measure.cpu_us(server.child.pid) - cpu) / self.rows, measure.peak_mb(server.child.pid)
         connector.stop()
         keys = connector.kcat(connector.name, "-f", "%k\n").split()

@@ -25,12 +25,9 @@ import threading
 import time
 
 from testing.benchmarks import baseline
-from testing.support import kafka
 from testing.benchmarks import measure
-from testing.support import processes
 from testing.benchmarks import verdict
-from testing.support.paths import REPOSITORY
-from testing.support.server import Server
+from testing.support.server import Server, built
 
 RATE, SECONDS = 1000, 5
 STREAM = "/services/v2/stream/bench"
@@ -48,11 +45,7 @@ COLUMNS += ["of baseline"]
 
 def build():
     """The folder of the server and of the bench's own program."""
-    if built := os.environ.get("HIGHWATER_BUILT"):
-        return built
-    command = ["cargo", "build", "--locked", "--workspace", "--bins"]
-    subprocess.run(command, cwd=REPOSITORY, check=True)
-    return os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
+    return built("--bins")
 
 
 def said(child):
@@ -90,8 +83,7 @@ class Bench:
     def server(self, binary):
         """A new server with the defaults, and a stream over an empty trail."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-            ports = processes.free_ports(2)
-            server = Server(binary, folder, kafka.Embedded(folder, ports[0]), ports[1])
+            server = Server(binary, folder)
             try:
                 server.start()
                 for topic in ("bench", "bench.schema"):

@@ -8,6 +8,9 @@ from testing.benchmarks import measure
 from testing.support import processes
 from testing.peers.connect import servers
 from testing.support.paths import KAFKA_LOGGING
+from testing.support.server import Server
+from testing.support.kafka import Running
+from testing.support.waiting import wait_until
 
 # What both are told alike.
 FLUSH_MS = 1000
@@ -22,8 +25,8 @@ class Worker:
     """One worker, new for each run, alone in its group or with others."""
 
     def __init__(self, folder, kafka, run, group=None):
-        (port,) = processes.free_ports(1)
-        self.address = f"127.0.0.1:{port}"
+        (self.port,) = processes.free_ports(1)
+        self.address = f"127.0.0.1:{self.port}"
         self.folder, self.kafka, self.run = folder, kafka, run
         self.group = f"{self.name}-{group or run}"
         self.log = os.path.join(folder, f"{self.name}-{run}.log")
@@ -32,7 +35,7 @@ class Worker:
     def start(self, once):
         """Starts it, with exactly-once sources or without, and waits until it takes connectors."""
         self.child = processes.start(self.command(once), self.log)
-        processes.wait_until(f"{self.name} answers", PATIENCE, self.answers, every=0.005)
+        wait_until(f"{self.name} answers", self.answers, PATIENCE, every=0.005)
 
     def answers(self):
         """Whether it takes connectors."""
@@ -93,7 +96,7 @@ class Highwater(Worker):
                 f"offset_flush_interval_ms = {FLUSH_MS}\n"
                 f'exactly_once_source_support = "{"enabled" if once else "disabled"}"\n'
             )
-        return [self.binary, "server", "--config", config, "--http-listen", self.address, "--kafka", self.kafka]
+        return Server(self.binary, self.folder, Running(self.kafka), self.port).command(config)
 
 
 class Connect(Worker):

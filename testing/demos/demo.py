@@ -21,7 +21,6 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 
 from testing.demos import farewell
 from testing.support import kafka
@@ -33,6 +32,7 @@ from testing.demos.killer import Killer
 from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD, DATABASE, Postgres
 from testing.support.server import RestError, Server, build
 from testing.demos.watch import Watch
+from testing.support.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NAME = "shop"
@@ -163,7 +163,7 @@ class Demo:
 
         last = []
         try:
-            processes.wait_until("the stream is made", 30, created, every=0.01)
+            wait_until("the stream is made", created, 30, every=0.01)
         except TimeoutError:
             raise RuntimeError(f"the stream was refused for 30 s: {last[-1]}") from None
 
@@ -187,7 +187,7 @@ class Demo:
         """
         say(f"Snapshot: waiting until it is inside {BIG_TABLE}, then kill -9 of the server")
         least = CUSTOMERS + 3 + self.rng.randrange(20_000)
-        processes.wait_until("the trail grows", 60, lambda: self.trail_end() > least, every=0.005)
+        wait_until("the trail grows", lambda: self.trail_end() > least, 60, every=0.005)
         self.kill_server(patience=0.2)
         self.wait_for("the snapshot is complete", 180, lambda: len(self.watch.ended) == 3)
         if len(self.watch.points[BIG_TABLE]) < 2:
@@ -300,7 +300,7 @@ class Demo:
             self.check()
             return condition()
 
-        processes.wait_until(what, seconds, looked, every)
+        wait_until(what, looked, seconds, every)
 
     def check(self):
         """An error when somebody is gone who should be there."""
@@ -329,8 +329,7 @@ def see_console(server, *rows):
     """Prints the console's address, and checks that its overview has the table rows with these ids."""
     url = f"http://{server.http}/console/"
     say(f"Opening the console at {url}")
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60) as answer:
-        page = answer.read().decode()
+    page = server.text("/console/")
     if missing := [row for row in rows if f'<tr id="{row}">' not in page]:
         raise RuntimeError(f"the console does not show {missing}")
 

@@ -3,7 +3,6 @@
 import argparse
 import base64
 import contextlib
-import http.client
 import json
 import os
 import signal
@@ -16,7 +15,9 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import SplitResult
 
 from testing.support import processes
-from testing.support.server import build
+from testing.support.kafka import Embedded
+from testing.support.server import Server, build
+from testing.support.waiting import wait_until
 from testing.support.websocket import Refused, WebSocket
 
 HERE = Path(__file__).resolve().parent
@@ -25,12 +26,6 @@ TIMEOUT = 180
 
 Json = dict[str, Any]
 T = TypeVar("T")
-
-
-def wait_until(what: str, condition: Callable[[], T]) -> T:
-    """Waits until the condition returns a true value, and returns that value."""
-    result: T = processes.wait_until(what, TIMEOUT, condition, every=0.1)
-    return result
 
 
 class Login(NamedTuple):
@@ -69,36 +64,26 @@ class Highwater:
         self.binary = Path(build()).resolve()
         self.folder, self.login = folder, login
         self.data, self.log = folder / "data", folder / "server.log"
-        self.kafka, self.http = (f"127.0.0.1:{port}" for port in processes.free_ports(2))
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")}
-        self.environment |= {"HIGHWATER_URL": f"http://{self.http}", "HIGHWATER_BOOTSTRAP": self.kafka}
-        self.process: subprocess.Popen[bytes] | None = None
+        log = Embedded(folder, *processes.free_ports(1))
+        log.data = str(self.data)
+        self.server = Server(self.binary, folder, log)
+        self.kafka, self.http, self.environment = self.server.kafka, self.server.http, self.server.environment()
+        self.server.headers = self._headers(None)
 
     def start(self, settings: str = "") -> None:
         """Starts the server with these TOML settings and waits until it is ready."""
-        config = self.folder / "highwater.toml"
-        config.write_text(f"shutdown_timeout_ms = {TIMEOUT * 1000}\n{settings}")
-        command = [self.binary, "server", "--config", config, "--data-dir", self.data]
-        command += ["--kafka-listen", self.kafka, "--http-listen", self.http]
-        self.process = processes.start(command, self.log, env=self.environment, cwd=self.folder)
-        wait_until("the server is ready", self._is_ready)
-
-    def _is_ready(self) -> bool:
-        if self.process is None or self.process.poll() is not None:
-            raise RuntimeError("the server exited during startup")
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            return self.request("GET", "/highwater/v1/health/ready")[0] == 200
-        return False
+        self.server.configure(f"shutdown_timeout_ms = {TIMEOUT * 1000}\n{settings}")
+        self.server.spawn(env=self.environment, cwd=self.folder)
+        wait_until("the server is ready", lambda: self.server.answers("/highwater/v1/health/ready"))
 
     def stop(self) -> None:
         """Stops the server and requires a clean shutdown."""
-        processes.stop(self.process, seconds=TIMEOUT)
-        if self.process is None or self.process.returncode:
+        if not self.server.stop(TIMEOUT) or self.server.child.returncode:
             raise RuntimeError("the server did not shut down cleanly")
 
     def kill(self) -> None:
         """Kills the server with SIGKILL."""
-        processes.kill(self.process)
+        self.server.kill()
 
     def _headers(self, authorization: str | None) -> dict[str, str]:
         authorization = authorization or (self.login.header() if self.login else None)
@@ -108,25 +93,16 @@ class Highwater:
         self, method: str, path: str, body: Json | None = None, authorization: str | None = None
     ) -> tuple[int, str]:
         """Sends an HTTP request and returns the status and the body of the response."""
-        headers = self._headers(authorization) | ({} if body is None else {"Content-Type": "application/json"})
-        with contextlib.closing(http.client.HTTPConnection(self.http, timeout=TIMEOUT)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode(errors="replace")
+        response = self.server.request(method, path, body, self._headers(authorization))
+        return response.status, response.body
 
     def rest(self, method: str, path: str, body: Json | None = None) -> Any:
         """Sends a request that must succeed and returns the JSON of the response."""
-        status, text = self.request(method, path, body)
-        if status >= 300:
-            raise RuntimeError(f"{method} {path}: HTTP {status}: {text}")
-        return json.loads(text) if text else None
+        return self.server.rest(method, path, body)
 
     def try_cli(self, *arguments: str | Path, stdin: str = "") -> tuple[int, str]:
         """Runs a highwater command and returns its exit code and all its output."""
-        done = subprocess.run(
-            [self.binary, *arguments],
-            env=self.environment, cwd=self.folder, input=stdin, text=True, capture_output=True, timeout=TIMEOUT,
-        )  # fmt: skip
+        done = self.server.run(arguments, stdin, self.environment)
         return done.returncode, (done.stdout + done.stderr).strip()
 
     def cli(self, *arguments: str | Path, stdin: str = "") -> str:

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testing.released.harness import Highwater, Json, pack, temporary_server, wait_until, write_json
+from testing.released.harness import Highwater, Json, pack, temporary_server, write_json
 from testing.released.stored import (
     ANN,
     CONNECTORS,
@@ -24,6 +24,7 @@ from testing.released.stored import (
 )
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
 from testing.support.processes import free_ports
+from testing.support.waiting import wait_until
 
 # The server's working directory. Stored configurations use it so that they refer to the unpacked copy only.
 HOME = "/proc/self/cwd"

@@ -15,13 +15,14 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from testing.released.harness import Highwater, main, pack, temporary_server, unpack, wait_until
+from testing.released.harness import Highwater, main, pack, temporary_server, unpack
 from testing.released.resume import ADMIN as LOGIN
 from testing.released.resume import delivered, read_topic, start_with_admin
 from testing.released.sql_sources import AFTER, SNAPSHOT_END, PostgresSource, start_postgres
 from testing.support.http_sink import SECRET, Receiver
 from testing.support.mysql import Database
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD
+from testing.support.waiting import wait_until
 
 FIXTURE = "sinks.tar.gz"
 IDS = "webhook-ids.txt"

@@ -8,8 +8,9 @@ from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from pathlib import Path
 
-from testing.released.harness import Json, wait_until
+from testing.released.harness import Json
 from testing.support import oracle_database, processes, servicenow_instance
+from testing.support.waiting import wait_until
 
 # Identifies a change. The first item is its lane: changes are ordered only within a lane.
 Change = tuple[object, ...]

@@ -12,7 +12,8 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.released.harness import Highwater, Json, Login, main, read_json, temporary_server, unpack, wait_until
+from testing.released.harness import Highwater, Json, Login, main, read_json, temporary_server, unpack
+from testing.support.waiting import wait_until
 
 ROOT, ANN = Login("root", "fixture-root-1"), Login("ann", "fixture-ann-1")
 COPIES = ["stopped", "killed", "backup"]

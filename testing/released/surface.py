@@ -11,7 +11,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from testing.released.harness import HERE, Highwater, Json, main, read_json, temporary_server, wait_until, write_json
+from testing.released.harness import HERE, Highwater, Json, main, read_json, temporary_server, write_json
+from testing.support.waiting import wait_until
 
 REFERENCE = HERE.parents[1] / "docs" / "reference"
 METHODS = ("GET", "PUT", "POST", "PATCH", "DELETE")

@@ -66,6 +66,17 @@ class Apache:
         subprocess.run([KAFKA_SCRIPT, *arguments], check=True, timeout=300, stdout=subprocess.DEVNULL)
 
 
+class Running:
+    """A Kafka broker that something else has started."""
+
+    def __init__(self, address):
+        self.address = address
+
+    def flags(self):
+        """Returns the server's flags for this log."""
+        return ["--kafka", self.address]
+
+
 def make(kind, folder, port):
     """The log of that kind."""
     security = SECURITY[kind]

@@ -1,4 +1,4 @@
-"""A throw-away MariaDB or MySQL from server.sh, and its client program. MYSQL_RELEASE selects MySQL."""
+"""A throw-away MariaDB or MySQL from servers/mysql.sh, and its client program. MYSQL_RELEASE selects MySQL."""
 
 from __future__ import annotations
 

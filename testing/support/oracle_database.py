@@ -4,22 +4,18 @@ import json
 import os
 import pathlib
 import socket
-import subprocess
 
 from testing.support import processes
-from testing.support.paths import REPOSITORY
+from testing.support.server import built
+from testing.support.waiting import wait_until
 
 THREADS, PDBS = 2, 2
 
 
 def build():
     """The server, the program that reads the books of a simulated database, and the one that serves it."""
-    built = os.environ.get("HIGHWATER_BUILT")
-    if not built:
-        packages = ["--workspace", "--bins"]
-        subprocess.run(["cargo", "build", "--locked", *packages], cwd=REPOSITORY, check=True)
-        built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
-    return [os.path.join(built, name) for name in ("highwater", "oracle-sim", "oracle-double")]
+    folder = built("--bins")
+    return [os.path.join(folder, name) for name in ("highwater", "oracle-sim", "oracle-double")]
 
 
 class Database:
@@ -32,7 +28,7 @@ class Database:
         (self.folder / "simulation.json").write_text(json.dumps({"threads": THREADS, "pdbs": PDBS} | settings))
         [self.port] = processes.free_ports(1)
         self.child = processes.start([build()[2], self.folder, str(self.port), str(release)], self.folder / "log")
-        processes.wait_until("the database listens", 60, self.is_listening)
+        wait_until("the database listens", self.is_listening, 60)
 
     def is_listening(self):
         """Whether its port is open."""

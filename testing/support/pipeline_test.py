@@ -1,23 +1,18 @@
 """The base of the remedy tests: one Highwater server for each class, and one connector for each test."""
 
 import json
-import os
 import re
 import shlex
-import subprocess
 import tempfile
 import unittest
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-from testing.e2e.remedies.remedy import alternative, steps
-from testing.support import processes
-from testing.support.kafka import Embedded
+from testing.support.remedy import alternative, steps
 from testing.support.server import Server, build
+from testing.support.waiting import wait_until
 
-# Only a failing test waits this long.
-TIMEOUT = 120
 APPLY = re.compile(r"^ *apply +(highwater .*)", re.MULTILINE)
 
 Settings = Mapping[str, str]
@@ -34,17 +29,10 @@ class PipelineTest(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="hw-remedies.")))
         (cls.folder / "files").mkdir()
-        http, kafka = processes.free_ports(2)
-        binary = Path(build()).resolve()
-        cls.server = Server(str(binary), cls.folder, Embedded(cls.folder, kafka), http)
+        cls.server = Server(build(), cls.folder)
         cls.addClassCleanup(cls.server.stop)
         cls.serve()
-        cls.environment = os.environ | {
-            "PATH": f"{binary.parent}{os.pathsep}{os.environ['PATH']}",
-            "HIGHWATER_URL": f"http://{cls.server.http}",
-            "HIGHWATER_BOOTSTRAP": cls.server.kafka,
-            "XDG_STATE_HOME": str(cls.folder),
-        }
+        cls.environment = cls.server.environment()
 
     @classmethod
     def serve(cls, settings: str = "", allowed: str = "files") -> None:
@@ -77,9 +65,7 @@ class PipelineTest(unittest.TestCase):
 
     def shell(self, command: str, check: bool = True, text: str = "") -> str:
         """Runs a command as if it were pasted, and returns its standard output."""
-        done = subprocess.run(
-            ["sh", "-c", command], env=self.environment, input=text, capture_output=True, text=True, timeout=TIMEOUT
-        )
+        done = self.server.run(command, text, self.environment)
         if check:
             self.assertEqual(done.returncode, 0, f"{command}\n{done.stdout}{done.stderr}")
         return done.stdout
@@ -101,10 +87,7 @@ class PipelineTest(unittest.TestCase):
         return (self.rest("GET", "/offsets")["offsets"] or [{}])[0].get("offset") or {}
 
     def wait(self, what: str, condition: Callable[[], object]) -> Any:
-        try:
-            return processes.wait_until(what, TIMEOUT, condition)
-        except TimeoutError as error:
-            raise self.failureException(f"{error}\nearlier errors: {self.seen}\ntask: {self.task()}") from None
+        return wait_until(what, condition, details=lambda: f"earlier errors: {self.seen}\ntask: {self.task()}")
 
     def expect(self, text: str) -> None:
         self.wait(f"{text!r} arrives", lambda: text in self.delivered())

@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 
 from testing.support import processes
+from testing.support.waiting import wait_until
 
 DATABASE = "shop"
 ADMIN, ADMIN_PASSWORD = "demo_admin", "demo-admin-password"
@@ -96,7 +97,7 @@ class Postgres:
         self.child = processes.start(
             command, self.log, death_signal=signal.SIGINT, cwd=self.home, **self.identity
         )
-        processes.wait_until("PostgreSQL answers", 60, self._answers, every=0.2)
+        wait_until("PostgreSQL answers", self._answers, 60, every=0.2)
 
     def _make_cluster(self):
         password_file = os.path.join(self.home, "password")

@@ -1,4 +1,4 @@
-"""A PostgreSQL source on a throw-away server from postgres/server.sh."""
+"""A PostgreSQL source on a throw-away server from servers/postgres.sh."""
 
 import os
 import subprocess
@@ -31,7 +31,7 @@ class Cluster:
         return done.stdout.strip()
 
     def control(self, *verbs: str) -> None:
-        """Runs commands of server.sh, such as pause and resume."""
+        """Runs commands of postgres.sh, such as pause and resume."""
         for verb in verbs:
             subprocess.run([POSTGRES_SCRIPT, verb, self.folder, self.port], check=True)
 

@@ -7,7 +7,6 @@ import random
 import signal
 import socket
 import subprocess
-import time
 
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
@@ -71,17 +70,6 @@ def reserve(port):
             return False
         claim.detach()
         return True
-
-
-def wait_until(what, seconds, condition, every=0.05):
-    """Waits until `condition()` is true and returns what it gave; TimeoutError names `what`."""
-    deadline = time.monotonic() + seconds
-    while True:
-        if result := condition():
-            return result
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {seconds} s in vain until {what}")
-        time.sleep(every)
 
 
 def tail_of(path, lines=30):

@@ -1,100 +1,117 @@
-"""Highwater's process, and its REST interface."""
+"""Builds and starts Highwater, and runs its command line."""
 
-import http.client
 import json
 import os
 import signal
 import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Protocol
 
 from testing.support import processes
+from testing.support.kafka import Embedded
 from testing.support.paths import REPOSITORY
+from testing.support.rest import RestClient
+from testing.support.rest import RestError as RestError
+from testing.support.waiting import TIMEOUT, wait_until
 
 
-def build():
-    """Builds the binary with the profile that the tests use, unless they built it; returns its path."""
-    if built := os.environ.get("HIGHWATER_BUILT"):
-        return os.path.relpath(os.path.join(built, "highwater"))
-    subprocess.run(["cargo", "build", "--locked", "--workspace", "--bin", "highwater"], cwd=REPOSITORY, check=True)
-    described = subprocess.run(
-        ["cargo", "metadata", "--format-version", "1", "--no-deps", "--locked"],
-        cwd=REPOSITORY, check=True, stdout=subprocess.PIPE,
-    )  # fmt: skip
-    return os.path.relpath(
-        os.path.join(json.loads(described.stdout)["target_directory"], "debug", "highwater")
-    )
+def built(*targets: str) -> str:
+    """Returns the folder of the programs. Builds Cargo's `targets` first, unless HIGHWATER_BUILT names the folder."""
+    if folder := os.environ.get("HIGHWATER_BUILT"):
+        return os.path.abspath(folder)
+    # With --workspace, the features are those of the tests, so nothing is compiled twice.
+    subprocess.run(["cargo", "build", "--locked", "--workspace", *targets], cwd=REPOSITORY, check=True)
+    command = ["cargo", "metadata", "--format-version", "1", "--no-deps", "--locked"]
+    return os.path.join(json.loads(subprocess.check_output(command, cwd=REPOSITORY))["target_directory"], "debug")
 
 
-class RestError(RuntimeError):
-    """An answer that is no success."""
-
-    def __init__(self, what, status, body):
-        super().__init__(f"{what}: HTTP {status}: {body}")
-        self.status = status
+def build() -> str:
+    """Returns the path of the highwater binary, relative to the current folder because the demos print it."""
+    return os.path.relpath(os.path.join(built("--bin", "highwater"), "highwater"))
 
 
-class Server:
-    """One Highwater server that can be killed and started again on the same data and ports."""
+class Log(Protocol):
+    """The embedded log or an Apache Kafka, from `testing.support.kafka`."""
 
-    def __init__(self, binary, folder, home, http_port):
-        self.binary = binary
-        self.log = os.path.join(folder, "server.log")
-        self.config = os.path.join(folder, "highwater.toml")
-        self.home = home
-        self.http = f"127.0.0.1:{http_port}"
-        self.child = None
+    address: Any
 
-    def configure(self, text):
-        """What it reads when it starts."""
-        with open(self.config, "w", encoding="utf-8") as file:
-            file.write(text)
+    def flags(self) -> list[str]:
+        """Returns the server's flags for this log."""
 
-    def start(self):
-        """Starts it and waits until REST answers."""
-        with open(self.config, "a", encoding="utf-8"):
-            pass  # the defaults do
-        self.child = processes.start(
-            [self.binary, "server", "--config", self.config, "--http-listen", self.http, *self.home.flags()],
-            self.log,
-            death_signal=signal.SIGTERM,
-        )
-        processes.wait_until("Highwater answers", 90, self.answers)
+
+class Server(RestClient):
+    """A server that can be killed and started again with the same data and ports.
+
+    By default it has free ports, and an embedded log in `folder`. A demo sets `binary` once it is built.
+    """
+
+    def __init__(
+        self, binary: str | Path | None, folder: str | Path, home: Log | None = None, http_port: int | None = None
+    ) -> None:
+        super().__init__(f"127.0.0.1:{http_port or processes.free_ports(1)[0]}")
+        self.binary = str(binary or "")
+        self.folder = Path(folder)
+        self.log = str(self.folder / "server.log")
+        self.config = str(self.folder / "highwater.toml")
+        self.home: Log = home or Embedded(folder, *processes.free_ports(1))
+        self.child: Any = None
 
     @property
-    def kafka(self):
-        """Where Kafka clients find the log."""
-        return self.home.address
+    def kafka(self) -> str:
+        """The address for Kafka clients."""
+        return str(self.home.address)
 
-    def answers(self):
-        """Whether REST answers; an error when the process is gone."""
+    def configure(self, text: str) -> None:
+        """Writes the configuration file for the next start."""
+        Path(self.config).write_text(text, encoding="utf-8")
+
+    def command(self, config: str | Path | None = None) -> list[str]:
+        """Returns the command that starts the server, with its own configuration file or another."""
+        Path(self.config).touch()
+        flags = ["--config", str(config or self.config), "--http-listen", self.http, *self.home.flags()]
+        return [os.path.abspath(self.binary), "server", *flags]
+
+    def spawn(self, config: str | Path | None = None, prefix: Sequence[str] = (), **options: Any) -> None:
+        """Starts the server without waiting for it. `prefix` is a command that executes its arguments."""
+        self.child = processes.start([*prefix, *self.command(config)], self.log, signal.SIGTERM, **options)
+
+    def start(self) -> None:
+        """Starts the server and waits until REST answers."""
+        self.spawn()
+        wait_until("Highwater answers", self.answers)
+
+    def answers(self, path: str = "/") -> bool:
+        """Returns whether REST answers. Raises an error if the process has ended."""
         if self.child.poll() is not None:
-            raise RuntimeError(
-                f"highwater ended by itself with {self.child.returncode}:\n{processes.tail_of(self.log)}"
-            )
-        try:
-            self.rest("GET", "/")
-            return True
-        except (OSError, RestError, http.client.HTTPException):
-            return False
+            raise RuntimeError(f"the server ended with {self.child.returncode}:\n{processes.tail_of(self.log)}")
+        return self.responds(path)
 
-    def rest(self, method, path, body=None):
-        """One request; the answer's JSON."""
-        connection = http.client.HTTPConnection(self.http, timeout=60)
-        try:
-            text = None if body is None else json.dumps(body)
-            headers = {} if body is None else {"Content-Type": "application/json"}
-            connection.request(method, path, text, headers)
-            answer = connection.getresponse()
-            content = answer.read().decode(errors="replace")
-        finally:
-            connection.close()
-        if answer.status >= 300:
-            raise RestError(f"{method} {path}", answer.status, content)
-        return json.loads(content) if content else {}
+    def environment(self) -> dict[str, str]:
+        """Returns an environment in which `highwater` is this server's binary, and talks only to this server."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")}
+        return inherited | {
+            "PATH": f"{Path(self.binary).absolute().parent}{os.pathsep}{os.environ['PATH']}",
+            "HIGHWATER_URL": f"http://{self.http}",
+            "HIGHWATER_BOOTSTRAP": self.kafka,
+            "XDG_STATE_HOME": str(self.folder),
+            "no_proxy": "*",
+        }
 
-    def kill(self):
-        """kill -9."""
+    def run(
+        self, command: str | Sequence[str | Path], stdin: str = "", env: Mapping[str, str] | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a shell command, or `highwater` with a list of arguments, in the server's folder."""
+        program = ["sh", "-c", command] if isinstance(command, str) else [os.path.abspath(self.binary), *command]
+        return subprocess.run(
+            program, env=env or self.environment(), cwd=self.folder,
+            input=stdin, capture_output=True, text=True, timeout=TIMEOUT,
+        )  # fmt: skip
+
+    def kill(self) -> None:
+        """Sends SIGKILL and waits for the process."""
         processes.kill(self.child)
 
-    def stop(self):
-        """Asks it to end."""
-        return processes.stop(self.child)
+    def stop(self, seconds: float = 20) -> bool:
+        """Sends SIGTERM, and SIGKILL after `seconds`. Returns whether the server ended in time."""
+        return bool(processes.stop(self.child, seconds=seconds))

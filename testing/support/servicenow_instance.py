@@ -7,7 +7,7 @@ import os
 import subprocess
 
 from testing.support import processes
-from testing.support.paths import REPOSITORY
+from testing.support.server import built
 
 USER, PASSWORD = "connect", "open-sesame"
 LOGIN = {"Authorization": "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()}
@@ -15,12 +15,8 @@ LOGIN = {"Authorization": "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encod
 
 def build():
     """The server and the simulator."""
-    built = os.environ.get("HIGHWATER_BUILT")
-    if not built:
-        packages = ["--workspace", "--bin", "highwater", "--bin", "servicenow-sim"]
-        subprocess.run(["cargo", "build", "--locked", *packages], cwd=REPOSITORY, check=True)
-        built = os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
-    return os.path.join(built, "highwater"), os.path.join(built, "servicenow-sim")
+    folder = built("--bin", "highwater", "--bin", "servicenow-sim")
+    return os.path.join(folder, "highwater"), os.path.join(folder, "servicenow-sim")
 
 
 class Instance:

@@ -17,10 +17,11 @@ from testing.benchmarks import measure
 from testing.benchmarks.contenders import PATIENCE, acknowledged_records
 from testing.benchmarks.rows import Digest
 from testing.peers.debezium.mysql.referee_offset import create_at
-from testing.support import kafka, processes
+from testing.support import processes
 from testing.support.mysql import CAPTURE, CAPTURE_PASSWORD, Database
 from testing.support.paths import DEBEZIUM_SCRIPT, TESTING
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 DATABASE = "bench"
 # ROWS is a reserved word in MySQL.
@@ -210,8 +211,7 @@ class Highwater:
         """Runs a new server with a stopped connector whose offset is the start of a load."""
         folder = self.folder / run
         folder.mkdir()
-        kafka_port, http_port = processes.free_ports(2)
-        server = Server(self.binary, str(folder), kafka.make("embedded", str(folder), kafka_port), http_port)
+        server = Server(self.binary, folder)
         config = self.database.login() | {
             "connector.class": "mysql",
             "topic.prefix": run,
@@ -238,4 +238,4 @@ class Highwater:
                         raise RuntimeError(f"Highwater's task failed: {task.get('trace')}")
             return is_done()
 
-        processes.wait_until("Highwater has delivered the rows", PATIENCE, check)
+        wait_until("Highwater has delivered the rows", check, PATIENCE)

@@ -17,9 +17,9 @@ from testing.demos.collect import CAPTURED, list_trail
 from testing.demos.demo import BIG_TABLE, CUSTOMERS, NAME, ORDERS, Demo, detail, play, say
 from testing.demos.killer import Killer
 from testing.demos.mysql import mysql_truth
-from testing.support import processes
 from testing.support.mysql import Database
 from testing.support.postgres import DATABASE
+from testing.support.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 FAREWELL = """
@@ -113,7 +113,7 @@ class MySqlDemo(Demo):
         say(f"Snapshot: waiting until it is inside {BIG_TABLE}, then kill -9 of the server")
         # The margin allows for changes of customers, which are delivered during the snapshot.
         least = CUSTOMERS + 5_000 + self.rng.randrange(10_000)
-        processes.wait_until("the trail grows", 60, lambda: self.trail_end() > least, every=0.005)
+        wait_until("the trail grows", lambda: self.trail_end() > least, 60, every=0.005)
         self.kill_server(patience=0)
         self.wait_for("the snapshot is complete", 180, lambda: len(self.watch.ended) == len(CAPTURED))
         detail(f"snapshot complete: {self.watch.rows} rows came")

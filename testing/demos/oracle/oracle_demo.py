@@ -29,6 +29,7 @@ from testing.demos.killer import FRESH_SECONDS
 from testing.support.oracle_database import PDBS, THREADS, Database, build
 from testing.demos.oracle.oracle_truth import read_history, write_books
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 ACTIONS, RATE = 24_000, 400
 QUIRKS = [
@@ -95,7 +96,7 @@ class OracleDemo:
         database = Database(self.folder, name, **settings)
         once = {"exactly.once.support": "required", "transaction.boundary": "connector"} if self.exactly_once else {}
         self.server.rest("POST", "/connectors", {"name": name, "config": database.connector() | once})
-        processes.wait_until("the connector runs", PATIENCE, lambda: self.offset(name).get("journal_generation"))
+        wait_until("the connector runs", lambda: self.offset(name).get("journal_generation"), PATIENCE)
         database.begin()
         return database
 
@@ -188,14 +189,14 @@ class OracleDemo:
                 raise RuntimeError(f"the task failed: {failure}")
             return condition()
 
-        processes.wait_until(what, PATIENCE, holds, every)
+        wait_until(what, holds, PATIENCE, every)
 
     def show_stops(self):
         """Where it cannot go on without loss, the source stops and says why."""
         say("Two more SIMULATED databases, which lose redo and are opened with RESETLOGS: their sources must stop")
         for quirk, code in FATAL_QUIRKS.items():
             name = self.capture(quirk.lower(), [quirk], actions=4_000).name
-            failure = processes.wait_until(f"{quirk} stops its source", PATIENCE, lambda: self.failure(name))
+            failure = wait_until(f"{quirk} stops its source", lambda: self.failure(name), PATIENCE)
             if code not in failure:
                 raise RuntimeError(f"{quirk} is to stop with {code}: {failure}")
             detail(failure.splitlines()[0])

@@ -10,6 +10,7 @@ from pathlib import Path
 from testing.support import processes
 from testing.support.mysql import Database
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE, Postgres, Session
+from testing.support.waiting import wait_until
 
 
 class PostgresEngine(Postgres):
@@ -45,11 +46,11 @@ class PostgresEngine(Postgres):
         for pid in backends:
             os.kill(pid, signal.SIGKILL)
         # A new server does not start while an old process is attached to the shared memory.
-        processes.wait_until("the backends have ended", 60, lambda: all(map(is_zombie, backends)))
+        wait_until("the backends have ended", lambda: all(map(is_zombie, backends)), 60)
         processes.kill(server)
         meanwhile()
         self.child = processes.start(server.args, self.log, signal.SIGINT, cwd=self.home, **self.identity)
-        processes.wait_until("PostgreSQL has recovered", 300, self._answers, every=0.1)
+        wait_until("PostgreSQL has recovered", self._answers, 300, every=0.1)
 
 
 def is_zombie(pid: int) -> bool:

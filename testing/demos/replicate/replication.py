@@ -19,6 +19,7 @@ from testing.demos.demo import NAME, detail, say, see_console
 from testing.demos.replicate.engines import Engine
 from testing.support import kafka, processes
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 SINK = f"{NAME}-sink"
 # Triggers record the target's history, so they must also see the rows that a truncate removes.
@@ -143,10 +144,7 @@ class Replication(ABC):
                 next_check = time.monotonic() + 0.5
             return condition()
 
-        try:
-            processes.wait_until(what, TIMEOUT, holds, every)
-        except TimeoutError as late:
-            raise TimeoutError(f"{late}\n{self.diagnosis()}") from None
+        wait_until(what, holds, TIMEOUT, every, self.diagnosis)
 
     def diagnosis(self) -> str:
         """Returns what helps to explain a timeout."""
@@ -162,9 +160,8 @@ class Replication(ABC):
 
     def cli(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Runs a command of Highwater against this server."""
-        own = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.kafka.address}
         return subprocess.run(
-            [self.server.binary, *words], env=os.environ | own, timeout=TIMEOUT, text=True, check=False,
+            [self.server.binary, *words], env=self.server.environment(), timeout=TIMEOUT, text=True, check=False,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )  # fmt: skip
 

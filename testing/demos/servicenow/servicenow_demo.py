@@ -29,6 +29,7 @@ from testing.demos.killer import FRESH_SECONDS
 from testing.support.server import Server
 from testing.demos.servicenow.servicenow_compare import LEAST_COMMITS, OVERLAP, PAGE
 from testing.support.servicenow_instance import Instance, build
+from testing.support.waiting import wait_until
 
 # How late a commit is at most, and how long a request is at work.
 LATEST_MS, SLOWEST_MS = 2500, 700
@@ -179,7 +180,7 @@ class ServiceNowDemo:
                     raise RuntimeError(f"a task failed: {task['trace']}")
             return condition()
 
-        processes.wait_until(what, PATIENCE, holds, every=0.15)
+        wait_until(what, holds, PATIENCE, every=0.15)
 
     def kill_under_load(self):
         """Kills server and client while rows come and are written back."""
@@ -243,7 +244,7 @@ class ServiceNowDemo:
         """What would go wrong in silence is refused."""
         say("A misspelt filter, which the instance would drop in silence, must stop its source")
         self.create("misspelt", self.instance.source(["sc_task"]) | {"snow.table.sc_task.query": "actve=true"})
-        trace = processes.wait_until("it stops", PATIENCE, lambda: self.task("misspelt").get("trace"))
+        trace = wait_until("it stops", lambda: self.task("misspelt").get("trace"), PATIENCE)
         if "SNOW_QUERY_IGNORED" not in trace:
             raise RuntimeError(f"it stopped for another reason: {trace}")
         detail(trace.splitlines()[0])

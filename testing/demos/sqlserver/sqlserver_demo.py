@@ -12,9 +12,9 @@ from testing.demos.collect import CAPTURED, list_trail
 from testing.demos.demo import BIG_TABLE, CUSTOMERS, NAME, ORDERS, Demo, detail, play, say
 from testing.demos.killer import Killer
 from testing.demos.sqlserver import sqlserver_truth
-from testing.support import processes
 from testing.support.postgres import DATABASE
 from testing.support.sqlserver_database import Address, Double, Session, restart_with_packages
+from testing.support.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 FAREWELL = """
@@ -103,7 +103,7 @@ class SqlServerDemo(Demo):
 
     def create_stream(self) -> None:
         path = f"/connectors/{NAME}/offsets"
-        processes.wait_until("the connector has a position", 60, lambda: self.server.rest("GET", path)["offsets"])
+        wait_until("the connector has a position", lambda: self.server.rest("GET", path)["offsets"], 60)
         self.session.run("EXEC sys.sp_cdc_start_job")
         super().create_stream()
 

@@ -4,7 +4,7 @@ import atexit
 import re
 import tempfile
 import unittest
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
@@ -13,9 +13,10 @@ from typing import Any, ClassVar
 from playwright.sync_api import expect
 
 from testing.e2e.console import browser
-from testing.e2e.console.instance import ADMIN, TIMEOUT, Instance
+from testing.e2e.console.instance import ADMIN, Instance
 from testing.support import processes
 from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD, Postgres
+from testing.support.waiting import TIMEOUT, wait_until
 
 PHONE = {"width": 320, "height": 640}
 DESKTOP = {"width": 1280, "height": 800}
@@ -82,11 +83,6 @@ class Shop:
         server.create(self.name, self.config | dict(settings or {}))
         wait_until("the snapshot ends", lambda: server.offset(self.name).get("state") == "streaming")
         return self
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> Any:
-    """Returns the condition's first true value."""
-    return processes.wait_until(what, TIMEOUT, condition)
 
 
 def button(page: Any, name: str) -> Any:

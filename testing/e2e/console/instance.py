@@ -3,19 +3,12 @@
 import json
 import os
 import shlex
-import subprocess
-import urllib.error
-import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from testing.support import processes
-from testing.support.kafka import Embedded
-from testing.support.server import RestError, Server, build
+from testing.support.server import Server, build
 
-# Only a failing test waits this long.
-TIMEOUT = int(os.environ.get("HW_TIMEOUT", "120"))
 PASSWORD = "a-password-for-tests"
 ADMIN = "ann"
 KAFKA_LOGIN = f"""security.protocol=SASL_PLAINTEXT
@@ -29,9 +22,8 @@ class Instance(Server):
     """`users` maps names to the flags of `highwater user add`. Without users, the server needs no login."""
 
     def __init__(self, folder: Path, settings: str = "", users: Mapping[str, str] | None = None) -> None:
-        http, kafka = processes.free_ports(2)
-        super().__init__(os.path.abspath(build()), folder, Embedded(folder, kafka), http)
-        self.folder, self.files, self.url = folder, folder / "files", f"http://{self.http}"
+        super().__init__(os.path.abspath(build()), folder)
+        self.files, self.url = folder / "files", f"http://{self.http}"
         self.files.mkdir()
         self.tokens: dict[str, str] = {}
         lines = [f'worker.allowed_paths = ["{self.files}"]', "worker.offset_flush_interval_ms = 100", settings]
@@ -40,6 +32,7 @@ class Instance(Server):
             (folder / "kafka.properties").write_text(KAFKA_LOGIN)
             for name, flags in {ADMIN: "--role admin", **users}.items():
                 self.add_user(name, flags)
+            self.headers["Authorization"] = f"Bearer {self.tokens[ADMIN]}"
         self.configure("\n".join(lines))
 
     def add_user(self, name: str, flags: str) -> None:
@@ -49,33 +42,16 @@ class Instance(Server):
         self.shell(f"highwater user token {name} --label tests --to-file {name}.token --users-file users.toml")
         self.tokens[name] = (self.folder / f"{name}.token").read_text().strip()
 
-    def rest(self, method: str, path: str, body: object = None) -> Any:
-        """Sends a request as the administrator, and returns its JSON."""
-        headers = {"Content-Type": "application/json"}
-        if self.tokens:
-            headers["Authorization"] = f"Bearer {self.tokens[ADMIN]}"
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.url + path, data, headers, method=method)
-        try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT) as answer:
-                return json.loads(answer.read() or "null")
-        except urllib.error.HTTPError as error:
-            with error:
-                raise RestError(f"{method} {path}", error.code, error.read().decode()) from None
-
     def environment(self, user: str = ADMIN) -> dict[str, str]:
-        """Returns an environment in which `highwater` is this server's binary and talks to this server."""
-        own = {"HIGHWATER_URL": self.url, "HIGHWATER_BOOTSTRAP": self.kafka, "XDG_STATE_HOME": str(self.folder)}
-        if user in self.tokens:
-            own |= {"HIGHWATER_TOKEN": self.tokens[user], "HIGHWATER_KAFKA_CONFIG": f"{self.folder}/kafka.properties"}
-        return os.environ | own | {"PATH": f"{Path(self.binary).parent}:{os.environ['PATH']}", "no_proxy": "*"}
+        """Also logs in as a user, if the server has users."""
+        if user not in self.tokens:
+            return super().environment()
+        login = {"HIGHWATER_TOKEN": self.tokens[user], "HIGHWATER_KAFKA_CONFIG": f"{self.folder}/kafka.properties"}
+        return super().environment() | login
 
     def shell(self, command: str, code: int = 0, user: str = ADMIN) -> str:
         """Runs a command as if it were pasted, checks its exit code, and returns its output and then its errors."""
-        done = subprocess.run(
-            ["sh", "-c", command], env=self.environment(user), cwd=self.folder,
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT,
-        )  # fmt: skip
+        done = self.run(command, env=self.environment(user))
         if done.returncode != code:
             raise AssertionError(f"{command}: exit code {done.returncode}, not {code}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr

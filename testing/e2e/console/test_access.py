@@ -2,9 +2,10 @@
 
 import re
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, wait_until
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link
 from testing.e2e.console.instance import ADMIN, PASSWORD
 from testing.support.postgres import CAPTURE_PASSWORD
+from testing.support.waiting import wait_until
 
 TABS = ["status", "tables", "position", "configuration", "history"]
 PAGES = [".", "topics", "streams", "dead-letters", "doctor?run=true", *(f"connectors/secured/{it}" for it in TABS)]

@@ -2,7 +2,8 @@
 
 import re
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, wait_until
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link
+from testing.support.waiting import wait_until
 
 
 class Connector(ConsoleTest):

@@ -4,9 +4,10 @@ import json
 import re
 from datetime import UTC, datetime
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, wait_until
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link
 from testing.e2e.console.instance import ADMIN
 from testing.support import oracle_database, processes
+from testing.support.waiting import wait_until
 
 
 def header(record):

@@ -2,9 +2,10 @@
 
 import json
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, expect, fact, wait_until
+from testing.e2e.console.console_test import ConsoleTest, Shop, expect, fact
 from testing.e2e.console.instance import ADMIN, Instance
 from testing.support import processes
+from testing.support.waiting import wait_until
 
 
 class Status(ConsoleTest):

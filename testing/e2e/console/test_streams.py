@@ -3,10 +3,11 @@
 import sys
 from pathlib import Path
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, wait_until
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link
 from testing.support import processes
 from testing.support.npm_package import application
 from testing.support.paths import REPOSITORY
+from testing.support.waiting import wait_until
 
 
 class Streams(ConsoleTest):

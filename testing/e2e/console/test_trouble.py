@@ -3,7 +3,8 @@
 import json
 import re
 
-from testing.e2e.console.console_test import PHONE, ConsoleTest, Shop, button, expect, fact, link, refreshes, wait_until
+from testing.e2e.console.console_test import PHONE, ConsoleTest, Shop, button, expect, fact, link, refreshes
+from testing.support.waiting import wait_until
 
 COUNT_ANNOUNCEMENTS = """() => {
   window.announced = [];

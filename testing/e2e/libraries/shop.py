@@ -6,13 +6,14 @@ import tempfile
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from testing.support import kafka
 from testing.support import processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE, Postgres
 from testing.e2e.libraries.programs import run
 from testing.support.server import RestError, Server, build
 from websockets import InvalidStatus
 from websockets.sync.client import connect
+
+from testing.support.waiting import wait_until
 
 PATIENCE = 120
 
@@ -21,10 +22,10 @@ class Shop:
     """Both servers, below one folder."""
 
     def __init__(self, folder):
-        database, log, http = processes.free_ports(3)
+        [database] = processes.free_ports(1)
         self.folder = Path(folder)
         self.postgres = Postgres(folder, database, fsync="off", max_connections="100")  # it is never killed
-        self.server = Server(build(), folder, kafka.Embedded(folder, log), http)
+        self.server = Server(build(), folder)
         self.url = f"ws://{self.server.http}"
         self.conninfo = f"postgresql://{ADMIN}:{ADMIN_PASSWORD}@127.0.0.1:{database}/{DATABASE}"
         self.sql = None
@@ -58,15 +59,9 @@ class Shop:
         amounts = f"SELECT 1e20 + random()::numeric FROM generate_series(1, {rows})"
         return int(self.sql(f"INSERT INTO payments (amount) {amounts} RETURNING id;")[-1])
 
-    def environment(self):
-        """Returns an environment in which `highwater` is this server's binary and talks to this server."""
-        path = f"{Path(self.server.binary).resolve().parent}{os.pathsep}{os.environ['PATH']}"
-        own = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
-        return os.environ | own | {"PATH": path, "no_proxy": "*"}
-
     def highwater(self, *arguments):
         """Runs a command against this server."""
-        return run("highwater", *arguments, env=self.environment(), timeout=PATIENCE)
+        return run("highwater", *arguments, env=self.server.environment(), timeout=PATIENCE)
 
     def purge(self):
         """Makes retention delete every position that exists now. The server must not require a login."""
@@ -84,11 +79,6 @@ class Shop:
                 return refusal.response.status_code == 410
 
         wait_until("the position is gone", is_gone)
-
-
-def wait_until(what, condition):
-    """Patient enough for a machine under load."""
-    return processes.wait_until(what, PATIENCE, condition)
 
 
 @contextmanager

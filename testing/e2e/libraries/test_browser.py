@@ -20,10 +20,11 @@ from websockets.sync.client import connect
 
 from testing.e2e.libraries.pages import LIBRARY_PAGE, WEBSOCKET_PAGE, samples
 from testing.e2e.libraries.scripted import Scripted, change, ending
-from testing.e2e.libraries.shop import opened, wait_until
+from testing.e2e.libraries.shop import opened
 from testing.support import processes
 from testing.support.chromium import CHROMIUM, FLAGS
 from testing.support.npm_package import application
+from testing.support.waiting import wait_until
 
 RELOAD = '<script>console.log("page loaded"); fetch("/reload").then(() => location.reload())</script>'
 SCRIPT = """<script type="module">
@@ -148,17 +149,15 @@ class Sample(unittest.TestCase):
 
     def restart(self, config):
         """Restarts the server with users. The pages retry until it is up."""
-        server = self.shop.server
-        server.stop()
-        command = [server.binary, "server", "--config", config, "--http-listen", server.http, *server.home.flags()]
-        server.child = processes.start(command, server.log)
+        self.shop.server.stop()
+        self.shop.server.spawn(config)
 
     def ticket(self):
         """Runs the documentation's command, as an application's backend would."""
         if not self.issues_tickets:
             return 503, b""
         command = samples(WEBSOCKET_PAGE, "sh", self.shop.server.http)[1]
-        environment = self.shop.environment() | {"TOKEN": self.token}
+        environment = self.shop.server.environment() | {"TOKEN": self.token}
         done = subprocess.run(["sh", "-ec", command], env=environment, capture_output=True)
         return 502 if done.returncode else 200, done.stdout
 

@@ -15,10 +15,11 @@ from websockets.sync.client import connect
 
 from testing.e2e.libraries.pages import DOCS, LIBRARY_PAGE, PAGES, PROTOCOL_PAGE, WEBSOCKET_PAGE, blocks, samples
 from testing.e2e.libraries.programs import LIBRARY, python, rust, typescript
-from testing.e2e.libraries.shop import PATIENCE, opened, wait_until
+from testing.e2e.libraries.shop import PATIENCE, opened
 from testing.e2e.libraries.sink import Printer, Sink
 from testing.support import processes
 from testing.support.npm_package import SOURCE, node
+from testing.support.waiting import wait_until
 
 # The `load` and `handle` that the samples leave to the reader. The log is the effect, so it also holds the position.
 PYTHON_MAIN = """
@@ -150,7 +151,7 @@ class Programs(unittest.TestCase):
         create_stream = ["sh", "-ec", samples(WEBSOCKET_PAGE, "sh")[0]]
         wait_until(
             "the stream exists",
-            lambda: subprocess.run(create_stream, env=shop.environment(), capture_output=True).returncode == 0,
+            lambda: subprocess.run(create_stream, env=shop.server.environment(), capture_output=True).returncode == 0,
         )
         for program in self.programs:
             program.start()

@@ -6,13 +6,13 @@ import base64
 import os
 import unittest
 
-from testing.support import processes
 from testing.e2e.libraries.driver import in_each
 from highwater_client import Checkpoint, CheckpointTaken, Scope, SqliteStore
 from highwater_client.postgres import PostgresStore
 from testing.e2e.libraries.programs import run, rust
 from testing.e2e.libraries.scripted import Scripted, change
-from testing.e2e.libraries.shop import opened, wait_until
+from testing.e2e.libraries.shop import opened
+from testing.support.waiting import wait_until
 
 PASSWORD = "not-to-be-printed"
 CREDENTIALS = f"""
@@ -139,8 +139,8 @@ class Server:
         config.write_text(SECURED.format(shop.folder))
         server.kill()
         self.addCleanup(server.start)
-        command = [server.binary, "server", "--config", config, "--http-listen", server.http, *server.home.flags()]
-        self.addCleanup(processes.kill, processes.start(command, server.log))
+        server.spawn(config)
+        self.addCleanup(server.kill)
         return f"wss://{server.http}"
 
 

@@ -6,55 +6,27 @@ PostgreSQL and MariaDB are real. Oracle and ServiceNow are SIMULATED. All tests 
 # suite: part=offset-moves
 
 import json
-import os
 import re
 import shlex
-import subprocess
 import tempfile
 import unittest
-import urllib.error
-import urllib.request
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, ClassVar
 
 from testing.support import mysql, oracle_database, postgres, processes, servicenow_instance
-from testing.support.kafka import Embedded
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
-# Only a failing test waits this long.
-TIMEOUT = 120
 PASSWORD = "a-long-test-password"
-
-
-class Authenticated(Server):
-    """A server whose REST requests are made as a user."""
-
-    tokens: dict[str, str]
-
-    def request(self, method: str, path: str, body: object = None, user: str = "ann") -> tuple[int, Any]:
-        headers = {"Authorization": f"Bearer {self.tokens[user]}", "Content-Type": "application/json"}
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://{self.http}{path}", data, headers, method=method)
-        try:
-            answer = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT)
-        except urllib.error.HTTPError as error:
-            answer = error
-        with answer:
-            return answer.status, json.loads(answer.read() or "null")
-
-    def rest(self, method: str, path: str, body: object = None) -> Any:
-        status, answer = self.request(method, path, body)
-        if status >= 300:
-            raise OSError(f"{method} {path}: {status} {answer}")
-        return answer
 
 
 class Moves(unittest.TestCase):
     """Each test has its own connector and topic, both named after the test."""
 
-    server: ClassVar[Authenticated]
+    server: ClassVar[Server]
+    tokens: ClassVar[dict[str, str]]
     folder: ClassVar[Path]
 
     @classmethod
@@ -62,15 +34,15 @@ class Moves(unittest.TestCase):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="hw-moves.")))
         cls.folder.chmod(0o755)
         (cls.folder / "files").mkdir()
-        binary, (http, kafka) = oracle_database.build()[0], processes.free_ports(2)
-        cls.server = Authenticated(binary, cls.folder, Embedded(cls.folder, kafka), http)
-        cls.server.tokens, users = {}, ["--users-file", cls.folder / "users.toml"]
+        cls.server = Server(oracle_database.build()[0], cls.folder)
+        cls.tokens, users = {}, ["--users-file", cls.folder / "users.toml"]
         (cls.folder / "password").write_text(PASSWORD)
         for user, role in (("ann", "admin"), ("bob", "admin"), ("eve", "view")):
             add = ["add", user, "--role", role, "--password-file", cls.folder / "password"]
             for command in (add, ["token", user, "--label", "test", "--to-file", cls.folder / user]):
-                subprocess.run([binary, "user", *command, *users], check=True, capture_output=True)
-            cls.server.tokens[user] = (cls.folder / user).read_text().strip()
+                cls.server.run(["user", *command, *users]).check_returncode()
+            cls.tokens[user] = (cls.folder / user).read_text().strip()
+        cls.server.headers["Authorization"] = f"Bearer {cls.tokens['ann']}"
         login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="ann"'
         (cls.folder / "client").write_text(
             f'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login} password="{PASSWORD}";\n'
@@ -86,18 +58,13 @@ class Moves(unittest.TestCase):
 
     def highwater(self, line: str, code: int | None = 0, user: str = "ann") -> str:
         """Runs a command line, checks its exit code, and returns its output."""
-        variables = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
-        variables |= {"HIGHWATER_TOKEN": self.server.tokens[user], "HIGHWATER_KAFKA_CONFIG": f"{self.folder}/client"}
-        command = [self.server.binary, *shlex.split(line.removeprefix("highwater "))]
-        done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, timeout=TIMEOUT)
+        login = {"HIGHWATER_TOKEN": self.tokens[user], "HIGHWATER_KAFKA_CONFIG": f"{self.folder}/client"}
+        done = self.server.run(shlex.split(line.removeprefix("highwater ")), env=self.server.environment() | login)
         self.assertIn(code, (None, done.returncode), f"{line}\n{done.stdout}{done.stderr}")
         return done.stderr if done.returncode else done.stdout
 
     def wait(self, what: str, condition: Callable[[], object]) -> None:
-        try:
-            processes.wait_until(what, TIMEOUT, condition, every=0.1)
-        except TimeoutError as error:
-            self.fail(f"{error}\n{self.status()}")
+        wait_until(what, condition, every=0.1, details=self.status)
 
     def create(self, config: dict[str, str]) -> None:
         self.server.rest("PUT", f"/connectors/{self.name}/config", config | {"offset.flush.interval.ms": "100"})
@@ -181,8 +148,9 @@ class Moves(unittest.TestCase):
         self.create(self.lines(1))
         self.wait("the file is read", self.offset)
         plan = f"{self.api}/offsets/plan"
-        self.assertEqual(self.server.request("POST", plan, {"to": "0"}, "eve")[0], 403)
-        self.assertEqual(self.server.request("GET", f"{self.api}/history", None, "eve")[0], 200)
+        viewer = {"Authorization": f"Bearer {self.tokens['eve']}"}
+        self.assertEqual(self.server.request("POST", plan, {"to": "0"}, viewer)[0], 403)
+        self.assertEqual(self.server.request("GET", f"{self.api}/history", None, viewer)[0], 200)
         for body in ({"to": "soon"}, {"to": ""}, {"to": 0}, {"to": "0", "partition": {"filename": "other"}}):
             self.assertEqual(self.server.request("POST", plan, body)[0], 400, body)
         for to in ("5", "20", "previous", "2026-01-01T00:00:00Z", "positon=0"):

@@ -14,13 +14,12 @@ import re
 import subprocess
 import tempfile
 
-from testing.support import kafka
-from testing.support import processes
 from testing.support.oracle_database import Database, build
 from testing.demos.oracle.oracle_demo import PATIENCE
 from testing.demos.oracle.oracle_truth import read_lines, write_books
 from testing.support.paths import REPOSITORY
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 PAGE = pathlib.Path(REPOSITORY, "docs", "how-to", "oracle-position.md")
 NAME, PREFIX, SCN = "orders-cdc", "cdc", 4_711_000
@@ -40,24 +39,24 @@ def changes(history):
 
 def wait_for_last(server, last, behind):
     """What the trail has behind so many changes, once the last commit is among it."""
-    processes.wait_until("the last commit came", PATIENCE, lambda: last in trail(server)[behind:], every=0.3)
+    wait_until("the last commit came", lambda: last in trail(server)[behind:], PATIENCE, every=0.3)
     return trail(server)[behind:]
 
 
 @contextlib.contextmanager
 def captured(folder, **settings):
     """A server whose trail has a short history, written exactly once, and the books of that."""
-    (binary, tool, _), (kafka_port, http_port) = build(), processes.free_ports(2)
-    server = Server(binary, folder, kafka.make("embedded", folder, kafka_port), http_port)
+    binary, tool, _ = build()
+    server = Server(binary, folder)
     server.configure('[worker]\nexactly_once_source_support = "enabled"\n')
     server.start()
     try:
         database = Database(folder, PREFIX, 23, seed=0, actions=3_000, actions_per_second=3_000, **settings)
         once = {"exactly.once.support": "required", "transaction.boundary": "connector"}
         server.rest("POST", "/connectors", {"name": NAME, "config": database.connector() | once})
-        processes.wait_until("it runs", PATIENCE, lambda: server.rest("GET", f"/connectors/{NAME}/offsets")["offsets"])
+        wait_until("it runs", lambda: server.rest("GET", f"/connectors/{NAME}/offsets")["offsets"], PATIENCE)
         database.begin()
-        processes.wait_until("the database rests", PATIENCE, database.is_at_rest)
+        wait_until("the database rests", database.is_at_rest, PATIENCE)
         write_books(tool, database.folder, folder)
         history = read_lines(folder, "history")
         wait_for_last(server, changes(history)[-1], 0)

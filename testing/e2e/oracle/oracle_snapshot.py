@@ -11,13 +11,12 @@ import subprocess
 import tempfile
 from collections import Counter
 
-from testing.support import kafka
-from testing.support import processes
 from testing.demos.oracle.oracle_compare import are_equal
 from testing.support.oracle_database import Database, build
 from testing.demos.oracle.oracle_demo import PATIENCE
 from testing.demos.oracle.oracle_truth import read_tables, write_books
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 NAME, KILLS = "shop", 3
 KEYS = {"ITEMS": ("ORDER_ID", "LINE")}
@@ -55,7 +54,7 @@ def kill_in_snapshot(server):
     for _ in range(KILLS):
         before = progress(server)["records"]
         has_moved = lambda: (now := progress(server)) and (now["records"] > before or now["complete"]) and now
-        inside += not processes.wait_until("the snapshot moves", PATIENCE, has_moved)["complete"]
+        inside += not wait_until("the snapshot moves", has_moved, PATIENCE)["complete"]
         server.kill()
         server.start()
     return inside
@@ -72,10 +71,10 @@ def run(server, tool, folder):
     database.begin()
     server.rest("POST", "/connectors", {"name": NAME, "config": database.connector() | own})
     inside = kill_in_snapshot(server)
-    processes.wait_until("all is done", PATIENCE, lambda: database.is_at_rest() and progress(server)["complete"])
+    wait_until("all is done", lambda: database.is_at_rest() and progress(server)["complete"], PATIENCE)
     last = str(database.last_commit())
     has_come = lambda: any(last == it["source"]["commit_scn"] or (it["op"] == "r" and int(it["source"]["scn"]) >= int(last)) for it in trail(server))
-    processes.wait_until("the last commit came", PATIENCE, has_come, every=0.3)
+    wait_until("the last commit came", has_come, PATIENCE, every=0.3)
     write_books(tool, database.folder, folder)
     tables, read = applied(trail(server))
     assert inside and max(read.values()) == 1 and read.total() > 900, (inside, read.most_common(1), read.total())
@@ -86,8 +85,8 @@ def run(server, tool, folder):
 def main():
     """One run in a folder of its own."""
     with tempfile.TemporaryDirectory(prefix="highwater-oracle-snapshot-") as folder:
-        (binary, tool, _), (kafka_port, http_port) = build(), processes.free_ports(2)
-        server = Server(binary, folder, kafka.make("embedded", folder, kafka_port), http_port)
+        binary, tool, _ = build()
+        server = Server(binary, folder)
         server.configure('[worker]\nexactly_once_source_support = "enabled"\n')
         server.start()
         try:

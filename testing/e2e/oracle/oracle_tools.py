@@ -11,9 +11,9 @@ import pathlib
 import subprocess
 import tempfile
 
-from testing.support import processes
 from testing.demos.oracle.oracle_demo import PATIENCE
 from testing.e2e.oracle.oracle_position import NAME, PREFIX, SCN, captured, changes, trail, wait_for_last
+from testing.support.waiting import wait_until
 
 FAILED, USAGE, REFUSED, NOT_FOUND = 1, 2, 3, 6
 
@@ -115,7 +115,7 @@ def signals(server, history):
     subprocess.run(kcat, input=b'{"id": "by hand", "type": "dance"}\n', check=True, timeout=PATIENCE)
     command(server, "connector", "resume", NAME)
     events = lambda kind: [event["details"] for event in own_topic(server, "ops") if event["type"] == kind]
-    processes.wait_until("the snapshot is complete", PATIENCE, lambda: events("snapshot-complete"), every=0.3)
+    wait_until("the snapshot is complete", lambda: events("snapshot-complete"), PATIENCE, every=0.3)
     assert [event["outcome"] for event in events("signal-ack")] == ["ok", "ok", "unknown"]
     assert {event["table"] for event in events("snapshot-chunk-done")} == {table}
 
@@ -147,7 +147,7 @@ def snapshots(server, history):
     status = lambda: answer(server, "snapshot", NAME, "--status")
     assert status()["pending_requests"][1:] == [asked["request"], cancel["request"]], status()
     command(server, "connector", "resume", NAME)
-    processes.wait_until("the requests are taken", PATIENCE, lambda: not status()["pending_requests"], every=0.3)
+    wait_until("the requests are taken", lambda: not status()["pending_requests"], PATIENCE, every=0.3)
     assert status()["tables"] == [{"table": table, "state": "cancelled", "request": asked["request"]}], status()
 
 
@@ -166,9 +166,9 @@ def doctor_of_a_failed_task(server):
     """It says more than what the task stopped with."""
     server.rest("PATCH", f"/connectors/{NAME}/config", {"cdc.archive.destination": "NOWHERE"})
     tasks = lambda: server.rest("GET", f"/connectors/{NAME}/status")["tasks"]
-    processes.wait_until("it has failed", PATIENCE, lambda: any(it["state"] == "FAILED" for it in tasks()))
+    wait_until("it has failed", lambda: any(it["state"] == "FAILED" for it in tasks()), PATIENCE)
     codes = lambda: {it["code"] for it in server.rest("GET", "/highwater/v1/doctor")["findings"]}
-    processes.wait_until("both are found", PATIENCE, lambda: {"CDC-5001", "ORACLE_LOGGING_MISSING"} <= codes())
+    wait_until("both are found", lambda: {"CDC-5001", "ORACLE_LOGGING_MISSING"} <= codes(), PATIENCE)
 
 
 def translation(server, folder):

@@ -14,9 +14,8 @@ import sys
 import tempfile
 
 from testing.support import packages
-from testing.support import kafka
-from testing.support import processes
 from testing.support.server import Server, build
+from testing.support.waiting import wait_until
 
 URL, USER, PASSWORD, PDB = (os.environ.get(name, "") for name in ("URL", "ORACLE_USER", "HW_ORACLE_PASSWORD", "PDB"))
 TABLES = {"HIGHWATER_PROOF": "PRIMARY KEY", "HIGHWATER_PROOF_HEAP": "NOT NULL"}
@@ -98,9 +97,9 @@ def prove(server, connection):
             server.start()
     turns = {(table, key): turn for table in TABLES for key, turn in cursor.execute(f"SELECT ID, TURN FROM {table}").fetchall()}
     has_all = lambda: {key: row["TURN"] for key, row in (rows_of(server, "stream") or {}).items()} == turns
-    processes.wait_until("the records are the tables", PATIENCE, has_all, every=2)
+    wait_until("the records are the tables", has_all, PATIENCE, every=2)
     capture(server, "again", "snapshot_only")
-    again = processes.wait_until("the second snapshot is complete", PATIENCE, lambda: rows_of(server, "again"), every=2)
+    again = wait_until("the second snapshot is complete", lambda: rows_of(server, "again"), PATIENCE, every=2)
     came = rows_of(server, "stream")
     for key, row in again.items():
         assert came[key] == row, f"{key} is {came[key]} by its records, and {row} in the table"
@@ -112,8 +111,8 @@ def main():
     import oracledb  # noqa: PLC0415
 
     with oracledb.connect(user=USER, password=PASSWORD, dsn=URL) as connection, tempfile.TemporaryDirectory() as folder:
-        cursor, (kafka_port, http_port) = connection.cursor(), processes.free_ports(2)
-        server, made = Server(build(), folder, kafka.make("embedded", folder, kafka_port), http_port), []
+        cursor = connection.cursor()
+        server, made = Server(build(), folder), []
         if PDB:
             cursor.execute(f"ALTER SESSION SET CONTAINER = {PDB}")
         try:

@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import tempfile
-import time
 import unittest
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -12,6 +11,7 @@ from pathlib import Path
 from testing.support import processes
 from testing.support.paths import target
 from testing.support.postgres import Postgres
+from testing.support.waiting import wait_until
 
 BUILT = Path(os.environ.get("HIGHWATER_BUILT") or f"{target()}/debug").resolve()
 # Only ends a test that hangs.
@@ -83,10 +83,15 @@ class Sandbox(unittest.TestCase):
 
     def wait_until(self, what: str, condition: Callable[[], bool]) -> None:
         """Waits for a condition. Fails, with the output of every process, as soon as one of them has ended."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while not condition():
-            ended = [name for name, child in self.children.items() if child.poll() is not None]
-            if ended or time.monotonic() > deadline:
-                logs = "".join(f"\n--- {name}\n{self.printed(name)}" for name in self.children)
-                self.fail(f"{', '.join(ended) or 'the timeout'} ended while waiting until {what}{logs}")
-            time.sleep(0.1)
+
+        def logs() -> str:
+            return "".join(f"\n--- {name}\n{self.printed(name)}" for name in self.children)
+
+        def holds() -> bool:
+            if condition():
+                return True
+            if ended := [name for name, child in self.children.items() if child.poll() is not None]:
+                self.fail(f"{', '.join(ended)} ended while waiting until {what}{logs()}")
+            return False
+
+        wait_until(what, holds, TIMEOUT_SECONDS, details=logs)

@@ -7,8 +7,8 @@ import tomllib
 import unittest
 from pathlib import Path
 
-from testing.e2e.remedies.remedy import alternative, steps
 from testing.support.paths import REPOSITORY
+from testing.support.remedy import alternative, steps
 
 HERE = Path(__file__).resolve().parent
 CATALOG = REPOSITORY / "docs" / "reference" / "errors.toml"

@@ -7,10 +7,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from testing.support import kafka
-from testing.support import processes
 from testing.support.server import RestError, Server
 from testing.support.servicenow_instance import PASSWORD, Instance, build
+from testing.support.waiting import wait_until
 
 TABLES = ["incident", "problem", "sc_task"]
 
@@ -23,8 +22,7 @@ class Served(unittest.TestCase):
         self.addCleanup(self.instance.stop)
         for table in TABLES:
             self.instance.steer("fill", {"table": table, "rows": 50, "per_second": 5})
-        kafka_port, http_port = processes.free_ports(2)
-        self.server = Server(binary, self.folder, kafka.make("embedded", self.folder, kafka_port), http_port)
+        self.server = Server(binary, self.folder)
         self.server.configure('[worker]\nexactly_once_source_support = "enabled"\n')
         self.addCleanup(self.server.stop)
         self.server.start()
@@ -44,7 +42,7 @@ class Served(unittest.TestCase):
             lines = subprocess.run(kcat, capture_output=True, text=True, timeout=60, check=False).stdout.splitlines()
             return len(lines) >= least and lines
 
-        return processes.wait_until(f"{topic} has {least} records", 90, read)
+        return wait_until(f"{topic} has {least} records", read, 90)
 
     def file(self, name, text):
         Path(self.folder, name).write_text(text, encoding="utf-8")
@@ -60,7 +58,7 @@ class Served(unittest.TestCase):
         self.assertEqual([len(self.values(table, 50)) for table in TABLES], [50, 50, 50])
         self.assertEqual(self.highwater("connector", "stop", "itsm").returncode, 0)
         move = ["offsets", "set", "itsm", "--partition", "table=problem", "--reason", "again", "timestamp=2020-01-01 00:00:00"]
-        processes.wait_until("it has stopped and takes the position", 60, lambda: self.highwater(*move).returncode == 0)
+        wait_until("it has stopped and takes the position", lambda: self.highwater(*move).returncode == 0, 60)
         self.put(config | {"tasks.max": "3"})
         self.server.rest("PUT", "/connectors/itsm/resume")
         for table in TABLES:
@@ -74,7 +72,7 @@ class Served(unittest.TestCase):
         self.values("problem", 50)
         self.instance.steer("switches", {"forbidden_tables": ["problem"]})
         show = lambda: self.highwater("connector", "show", "itsm").stdout
-        processes.wait_until("it fails", 90, lambda: "FAILED" in show())
+        wait_until("it fails", lambda: "FAILED" in show(), 90)
         self.assertIn("table problem (alias problem)", show())
         self.assertNotIn(PASSWORD, show() + Path(self.server.log).read_text(encoding="utf-8"))
 
@@ -107,13 +105,13 @@ class Served(unittest.TestCase):
         self.instance.steer("faults", [{"fault": {"status": 425}, "on": "PATCH", "skip": 3, "times": 10**6}])
         own = {"topics": "problem", "snow.sink.table": "problem", "snow.retry.max.attempts": "1", "errors.retry.timeout": "500"}
         self.put(self.instance.connector("sink") | own, "back")
-        processes.wait_until("it fails", 90, lambda: "FAILED" in self.highwater("connector", "show", "back").stdout)
+        wait_until("it fails", lambda: "FAILED" in self.highwater("connector", "show", "back").stdout, 90)
         self.assertEqual(self.server.rest("GET", "/connectors/back/offsets")["offsets"][0]["offset"], {"kafka_offset": 3})
 
     def test_a_table_without_an_offset_is_named_by_a_part_of_its_partition(self):
         self.server.rest("POST", "/connectors", {"name": "itsm", "config": self.instance.source(TABLES), "initial_state": "STOPPED"})
         move = ["offsets", "set", "itsm", "--partition", "table=problem", "--allow-skip", "timestamp=2020-01-01 00:00:00"]
-        processes.wait_until("it is taken", 30, lambda: self.highwater(*move).returncode == 0)
+        wait_until("it is taken", lambda: self.highwater(*move).returncode == 0, 30)
         self.assertEqual(len(self.server.rest("GET", "/connectors/itsm/offsets")["offsets"][0]["partition"]), 4)
 
     def test_a_translated_source_runs_and_the_check_finds_what_is_missing(self):

@@ -8,10 +8,10 @@ import unittest
 from urllib.parse import urlencode
 
 import aiosnow
-from testing.support import processes
 import pysnc
 import pysnow
 from testing.support.servicenow_instance import PASSWORD, USER, Instance, build, last_rows
+from testing.support.waiting import wait_until
 
 ROWS = 250
 
@@ -129,4 +129,4 @@ class Quirks(Simulated):
         self.instance.steer("faults", [{"fault": {"cut_and_done_later": 300}, "on": "POST", "times": 1}])
         with self.assertRaises((OSError, http.client.HTTPException)):
             self.instance.ask("POST", "/api/now/table/incident", {"number": "INC1"})
-        processes.wait_until("it is done", 60, lambda: self.listed(query="number=INC1")[1]["result"])
+        wait_until("it is done", lambda: self.listed(query="number=INC1")[1]["result"], 60)

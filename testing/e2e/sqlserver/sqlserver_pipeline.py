@@ -5,23 +5,17 @@ import os
 import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, TypeVar
 
-from testing.support import kafka, processes
+from testing.support.rest import RestClient
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 Found = TypeVar("Found")
 TIMEOUT = int(os.environ.get("COMPAT_TIMEOUT", "120"))
 
 
-def embedded_server(binary: str, folder: Path) -> Server:
-    """Returns a server with its own log, which is not started yet."""
-    kafka_port, http_port = processes.free_ports(2)
-    return Server(binary, str(folder), kafka.make("embedded", str(folder), kafka_port), http_port)
-
-
-def create_at(server: Server, config: Mapping[str, str], offset: Mapping[str, object]) -> None:
+def create_at(server: RestClient, config: Mapping[str, str], offset: Mapping[str, object]) -> None:
     """Creates a stopped connector that is named after its topic prefix, and sets its offset."""
     name = config["topic.prefix"]
     server.rest("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"})
@@ -60,7 +54,7 @@ class Connector:
 
     def failure(self) -> str:
         """Waits until the connector has failed, and returns its error."""
-        return str(processes.wait_until(f"{self.name} fails", TIMEOUT, self.error))
+        return str(wait_until(f"{self.name} fails", self.error, TIMEOUT))
 
     def wait(self, what: str, condition: Callable[[], Found]) -> Found:
         """Waits for a condition, and raises the connector's error if it fails first."""
@@ -70,7 +64,7 @@ class Connector:
                 raise RuntimeError(f"{self.name} failed before {what}: {error}")
             return found
 
-        result: Found = processes.wait_until(what, TIMEOUT, checked)
+        result: Found = wait_until(what, checked, TIMEOUT)
         return result
 
     def kcat(self, topic: str, *options: str) -> bytes:

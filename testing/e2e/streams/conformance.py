@@ -7,10 +7,10 @@ import contextlib
 import json
 import socket
 
-from testing.support import processes
 from testing.e2e.streams.served import Served, connect, only
 from testing.support.websocket import BINARY, CLOSE, PING, PONG, TEXT
 from testing.e2e.streams.wire import MORE, close, fragments, frame, heard
+from testing.support.waiting import wait_until
 
 NORMAL, VIOLATION, NO_CODE, BAD_TEXT, TOO_LARGE, UNDERSTOOD = 1000, 1002, 0, 1007, 1009, 4002
 LARGEST = 65536
@@ -47,7 +47,7 @@ class Frames(Served):
                 self.assertEqual(connection.stream.read(), b"")
 
     def tearDown(self):
-        processes.wait_until("every connection is given back", 60, lambda: not self.sessions())
+        wait_until("every connection is given back", lambda: not self.sessions(), 60)
 
     def test_1_lengths(self):
         for opcode in (TEXT, BINARY):

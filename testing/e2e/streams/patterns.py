@@ -14,8 +14,9 @@ import sys
 import time
 
 from testing.e2e.libraries.programs import install, python, rust, typescript
-from testing.e2e.libraries.shop import opened, wait_until
+from testing.e2e.libraries.shop import opened
 from testing.e2e.libraries.sink import GATE, Printer, Sink
+from testing.support.waiting import wait_until
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ from testing.support import processes
 from testing.e2e.streams.secured import KAFKA_LOGIN, PASSWORD, WithTls, WithUsers
 from testing.e2e.streams.served import BASE, running
 from testing.e2e.streams.trail import EPOCH, Trail
+from testing.support.waiting import wait_until
 
 # Enough for several full messages.
 ROWS, PADDING = 3000, "*" * 700
@@ -52,7 +53,7 @@ class Stage:
         child = processes.start([*shell, *command], log, env=os.environ | self.environment)
         try:
             os.write(keyboard, f"{begin}\n".encode())
-            yield lambda text: processes.wait_until(f"{text} is printed", 90, lambda: printed(child, log, text))
+            yield lambda text: wait_until(f"{text} is printed", lambda: printed(child, log, text), 90)
         finally:
             processes.kill(child)
             os.close(keyboard)

@@ -1,6 +1,5 @@
 """Servers that ask who comes. `reader` may read the stream `shop`, `visitor` nothing."""
 
-import pathlib
 
 import requests
 from testing.support.packages import run
@@ -19,7 +18,6 @@ class WithUsers(Server):
     scheme = "http"
 
     def start(self):
-        self.folder = pathlib.Path(self.config).parent
         self.configure(self.prepare())
         super().start()
 

@@ -6,8 +6,6 @@ import json
 import tempfile
 import unittest
 
-from testing.support import kafka
-from testing.support import processes
 from testing.support.server import Server, build
 from testing.e2e.streams.trail import Trail
 from testing.support.websocket import WebSocket
@@ -19,8 +17,7 @@ BASE = "/services/v2/stream"
 def running(home=None, kind=Server):
     """A server on that log, or on one of its own."""
     with tempfile.TemporaryDirectory(prefix="highwater-streams-") as folder:
-        http_port, kafka_port = processes.free_ports(2)
-        server = kind(build(), folder, home or kafka.Embedded(folder, kafka_port), http_port)
+        server = kind(build(), folder, home)
         try:
             server.start()
             yield server

@@ -16,7 +16,9 @@ import sys
 import tempfile
 
 from testing.support.processes import free_ports
-from testing.support.paths import POSTGRES_SCRIPT, REPOSITORY
+from testing.support.paths import REPOSITORY
+from testing.support.server import built
+from testing.support.postgres_source import Cluster
 
 PAGES = os.path.join(REPOSITORY, "docs", "tutorial")
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
@@ -56,14 +58,6 @@ def different(expected, printed):
     return expected is not None and not pattern(expected).match(printed)
 
 
-def binary_folder():
-    """Where the tests' binary is built."""
-    if built := os.environ.get("HIGHWATER_BUILT"):
-        return built
-    subprocess.run(["cargo", "build", "--locked", "-q", "--workspace", "--bins"], cwd=REPOSITORY, check=True)
-    return os.path.join(os.environ.get("CARGO_TARGET_DIR", os.path.join(REPOSITORY, "target")), "debug")
-
-
 def environment(folder, postgres_port, postgres_folder):
     """What a reader's shell would have."""
     kafka, http, oracle = free_ports(3)
@@ -71,7 +65,7 @@ def environment(folder, postgres_port, postgres_folder):
     with open(config, "w", encoding="utf-8") as file:
         file.write(f"[kafka]\nlisten = '127.0.0.1:{kafka}'\n[http]\nlisten = '127.0.0.1:{http}'\n")
     return os.environ | {
-        "PATH": os.pathsep.join([binary_folder(), postgres_folder, os.environ["PATH"]]),
+        "PATH": os.pathsep.join([built("-q", "--bins"), postgres_folder, os.environ["PATH"]]),
         "HIGHWATER_CONFIG": config, "HIGHWATER_URL": f"http://127.0.0.1:{http}",
         "KAFKA": f"127.0.0.1:{kafka}", "HTTP": f"127.0.0.1:{http}", "PGHOST": "127.0.0.1", "PGPORT": postgres_port,
         "ORACLE_PORT": str(oracle), "XDG_STATE_HOME": os.path.join(folder, "state"),
@@ -132,15 +126,12 @@ def follow(page, postgres_port, postgres_folder):
 
 def main():
     """Follows the pages that the arguments name, or all."""
-    database = subprocess.Popen(
-        [POSTGRES_SCRIPT, "hold"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
-    )
+    database = Cluster()
     try:
-        port, _, postgres_folder = database.stdout.readline().split()
+        port, postgres_folder = database.port, database.programs
         failed = [page for page in sys.argv[1:] or sorted(os.listdir(PAGES)) if follow(page, port, postgres_folder)]
     finally:
-        database.stdin.close()
-        database.wait()
+        database.stop()
     sys.exit(1 if failed else 0)
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testing.support import mysql
-from testing.support.paths import POSTGRES_SCRIPT
+from testing.support.postgres_source import Cluster
 from testing.support.server import build
 
 # Only a failing test waits this long.
@@ -29,12 +29,9 @@ def binary() -> Path:
 @functools.cache
 def postgres_server() -> tuple[int, str]:
     """Returns the port and the folder of the programs."""
-    command = [POSTGRES_SCRIPT, "hold"]
-    child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    atexit.register(child.communicate)
-    assert child.stdout
-    port, _, programs = child.stdout.readline().split()
-    return int(port), programs
+    cluster = Cluster()
+    atexit.register(cluster.stop)
+    return int(cluster.port), cluster.programs
 
 
 @functools.cache

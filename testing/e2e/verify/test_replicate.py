@@ -15,6 +15,7 @@ from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary, mysql_
 from testing.e2e.verify.replicate_test import TABLES, ReplicateTest
 from testing.e2e.verify.test_verify import TYPES, of
 from testing.support import processes
+from testing.support.waiting import wait_until
 
 
 class Replicate(ReplicateTest):
@@ -90,7 +91,7 @@ class Replicate(ReplicateTest):
         # Without a replica identity, this table is not captured.
         source.run("CREATE TABLE keyless (id int)")
         offsets = f"/connectors/{source.name}/offsets"
-        processes.wait_until("the snapshot ends", TIMEOUT, lambda: "streaming" in str(self.server.rest("GET", offsets)))
+        wait_until("the snapshot ends", lambda: "streaming" in str(self.server.rest("GET", offsets)))
         self.assertIn("captures other tables", self.replicate(source, target, "--tables other", exit_code=3))
         printed = self.replicate(source, target)
         self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 4)
@@ -99,7 +100,7 @@ class Replicate(ReplicateTest):
 
     def wait_for_recreation(self, source):
         status = f"/connectors/{source.name}-sink/status"
-        processes.wait_until("the sink warns", TIMEOUT, lambda: "recreated" in str(self.server.rest("GET", status)))
+        wait_until("the sink warns", lambda: "recreated" in str(self.server.rest("GET", status)))
 
     def test_a_dropped_copy_is_refilled(self):
         for engines in (("postgres", "mysql"), ("mysql", "postgres")):

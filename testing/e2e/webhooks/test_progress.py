@@ -10,7 +10,6 @@ import socket
 import subprocess
 import threading
 import time
-import urllib.request
 from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
@@ -118,9 +117,7 @@ class Progress(HttpSinkTest):
         return {entry["name"]: entry for entry in self.server.rest("GET", "/highwater/v1/overview")["connectors"]}
 
     def metric(self, name: str) -> dict[str, float]:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"http://{self.server.http}/metrics") as response:
-            found = re.findall(rf'^highwater_{name}\{{connector="(.*?)".*\}} (\S+)', response.read().decode(), re.M)
+        found = re.findall(rf'^highwater_{name}\{{connector="(.*?)".*\}} (\S+)', self.server.text("/metrics"), re.M)
         return {connector: float(value) for connector, value in found}
 
     def wait_for(self, names: Iterable[str], field: str, *values: str) -> None:

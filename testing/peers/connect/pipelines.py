@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 from testing.peers.connect import servers
-from testing.support import processes
+from testing.support.waiting import wait_until
 
 WITHOUT_SCHEMAS = {
     "value.converter": "org.apache.kafka.connect.json.JsonConverter",
@@ -174,7 +174,7 @@ class Pipeline:
             create(server, f"{who}-{self.name}", source(self.name, who, self.folder))
         arrives = ALL[self.name][2]
         if arrives:
-            processes.wait_until(f"{self.name}: the topics", 60, lambda: all(self.read(who) for who in self.both))
+            wait_until(f"{self.name}: the topics", lambda: all(self.read(who) for who in self.both), 60)
         for origin in self.both if arrives else ():
             for who, server in self.both.items():
                 create(server, f"{who}-{self.name}-of-{origin}", sink(self.name, who, origin, self.folder))
@@ -209,7 +209,7 @@ class Pipeline:
 
     def judge(self):
         """How many records were compared, and what is different."""
-        processes.wait_until(f"{self.name}: the lines", 90, self.is_done)
+        wait_until(f"{self.name}: the lines", self.is_done, 90)
         theirs, ours = self.read("judge"), self.read("ours")
         different = [] if theirs == ours else [f"topics: {theirs} there, {ours} here"]
         files = self.files()

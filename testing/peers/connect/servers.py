@@ -2,7 +2,6 @@
 
 import fcntl
 import filecmp
-import http.client
 import os
 import shutil
 import subprocess
@@ -12,6 +11,8 @@ from testing.support import kafka
 from testing.support import processes
 from testing.support import server as highwater
 from testing.support.paths import KAFKA_LOGGING, REPOSITORY
+from testing.support.rest import send
+from testing.support.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -42,14 +43,7 @@ def fetch():
 
 def ask(address, method, path, body, headers):
     """One request; the answer as it comes."""
-    connection = http.client.HTTPConnection(address, timeout=PATIENCE)
-    try:
-        connection.request(method, path, body, headers)
-        answer = connection.getresponse()
-        headers = {name.lower(): value for name, value in answer.getheaders()}
-        return Answer(answer.status, headers, answer.read().decode(errors="replace"))
-    finally:
-        connection.close()
+    return Answer(*send(address, method, path, body, headers))
 
 
 def files(folder):
@@ -73,7 +67,7 @@ class Judge:
         """Starts both and waits until the worker is well."""
         self.node.start()
         self.start_worker()
-        processes.wait_until("Kafka Connect's worker answers", 90, self.is_well)
+        wait_until("Kafka Connect's worker answers", self.is_well, 90)
 
     def start_worker(self):
         """Starts the worker."""
@@ -81,9 +75,8 @@ class Judge:
         settings = os.path.join(self.folder, "worker.properties")
         with open(settings, "w", encoding="utf-8") as file:
             file.writelines(f"{key}={value}\n" for key, value in self.settings().items())
-        logging = KAFKA_LOGGING
         self.child = processes.start(
-            ["java", *BRIEF, "-cp", f"{lib}/*", f"-Dlog4j2.configurationFile=file:{logging}", "-Dlog.level=INFO",
+            ["java", *BRIEF, "-cp", f"{lib}/*", f"-Dlog4j2.configurationFile=file:{KAFKA_LOGGING}", "-Dlog.level=INFO",
              "org.apache.kafka.connect.cli.ConnectDistributed", settings],
             os.path.join(self.folder, "worker.log"),
         )  # fmt: skip

@@ -19,6 +19,7 @@ import tempfile
 
 from testing.peers.connect import servers
 from testing.peers.connect.servers import highwater, processes
+from testing.support.waiting import wait_until
 
 # Seconds until something must have happened.
 SOON = 60
@@ -74,7 +75,7 @@ class Takeover:
     def wait_for_all(self, who):
         """Waits until the last line has arrived."""
         last = f"line {self.written - 1}"
-        processes.wait_until(f"{who} brings the last line", SOON, lambda: last in self.arrived()[-1:])
+        wait_until(f"{who} brings the last line", lambda: last in self.arrived()[-1:], SOON)
 
     def ask(self, address, method, path, body=None):
         """The JSON that a worker answers."""
@@ -95,7 +96,7 @@ class Takeover:
 
     def wait_for(self, address, name, state):
         """Waits until a connector and its task are in a state."""
-        processes.wait_until(f"{name} is {state}", SOON, lambda: self.state(address, name) == (state, [state]))
+        wait_until(f"{name} is {state}", lambda: self.state(address, name) == (state, [state]), SOON)
 
     def create(self):
         """Makes the connectors at Kafka Connect's worker."""
@@ -125,7 +126,7 @@ class Takeover:
     def wait_for_offset(self, address, name, position):
         """Waits until a source's offset is stored."""
         stored = lambda: self.ask(address, "GET", f"/connectors/{name}/offsets")["offsets"]  # noqa: E731
-        processes.wait_until("the offset is stored", SOON, lambda: stored() and stored()[0]["offset"]["position"] == position)
+        wait_until("the offset is stored", lambda: stored() and stored()[0]["offset"]["position"] == position, SOON)
 
     def look_at_refused(self, address):
         """All others run at Kafka Connect, and bring what is there."""
@@ -136,7 +137,7 @@ class Takeover:
     def ours_refuses(self, position):
         """Ours says which key is refused, keeps the offset, and tells which keys change nothing."""
         for name, (key, _, said) in REFUSED.items():
-            processes.wait_until(f"{name} fails", SOON, lambda name=name: (self.state(self.ours.http, name) or ("", []))[0] == "FAILED")
+            wait_until(f"{name} fails", lambda name=name: (self.state(self.ours.http, name) or ("", []))[0] == "FAILED", SOON)
             status = self.ask(self.ours.http, "GET", f"/connectors/{name}/status")
             assert f"{key} {said}" in status["connector"]["trace"] and not status["tasks"], status
             self.wait_for_offset(self.ours.http, name, position)
@@ -159,17 +160,14 @@ class Takeover:
 
     def ours_is_refused(self):
         """Ours does not start while Kafka Connect's worker lives."""
-        command = [self.binary, "server", "--config", self.ours.config, "--http-listen", self.ours.http]
-        ended = subprocess.run(
-            [*command, *self.ours.home.flags()], capture_output=True, text=True, timeout=SOON, check=False
-        )
+        ended = subprocess.run(self.ours.command(), capture_output=True, text=True, timeout=SOON, check=False)
         assert ended.returncode == 3 and "WORKER_GROUP_TAKEN" in ended.stderr, ended
 
     def theirs_is_refused(self):
         """Kafka Connect's worker does not come in while ours lives."""
         self.judge.start_worker()
         said = lambda: "InconsistentGroupProtocol" in self.judge.log()  # noqa: E731
-        processes.wait_until("Kafka Connect's worker is refused", SOON, said)
+        wait_until("Kafka Connect's worker is refused", said, SOON)
         processes.kill(self.judge.child)
 
     def run(self):

@@ -36,6 +36,7 @@ from testing.simulators.registry import Registry
 from testing.support import processes
 from testing.support.postgres import Postgres
 from testing.support.server import build
+from testing.support.waiting import wait_until
 
 if __name__ == "__main__" and not find_spec("confluent_kafka"):
     from testing.peers.kafka_clients.clients import PYTHON
@@ -84,7 +85,7 @@ def capture(cases: list[Case], folder: Path, only_debezium: bool) -> tuple[list[
             stack.callback(server.stop)
             server.start()
         scenarios = [Scenario(case, postgres, registry, sides) for case in supported(cases, postgres)]
-        processes.wait_until("Kafka Connect's worker answers", 300, debezium.is_ready, every=0.2)
+        wait_until("Kafka Connect's worker answers", debezium.is_ready, 300, every=0.2)
         pool = ThreadPoolExecutor(CONCURRENT_CASES)
         stack.callback(pool.shutdown, wait=False, cancel_futures=True)
         list(pool.map(Scenario.run, scenarios))

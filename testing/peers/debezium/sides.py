@@ -6,8 +6,9 @@ from typing import Any
 
 from testing.peers.debezium.case import JSON
 from testing.peers.debezium.topics import Reader
-from testing.support import kafka, processes
+from testing.support import processes
 from testing.support.paths import DEBEZIUM_SCRIPT
+from testing.support.rest import RestClient
 from testing.support.server import RestError, Server
 
 # These options reduce the cost of a short run.
@@ -30,9 +31,8 @@ class Highwater:
     def __init__(self, binary: str, folder: Path) -> None:
         self.folder = folder / self.name
         self.folder.mkdir()
-        kafka_port, http_port = processes.free_ports(2)
-        self.server = Server(binary, str(self.folder), kafka.make("embedded", str(self.folder), kafka_port), http_port)
-        self.api = self.server
+        self.server = Server(binary, self.folder)
+        self.api: RestClient = self.server
         self.broker: str = self.server.kafka
         self.reader: Reader | None = None
 
@@ -76,8 +76,7 @@ class Debezium(Highwater):
 
     def __init__(self, binary: str, folder: Path) -> None:
         super().__init__(binary, folder)
-        # Only the REST client of this object is used.
-        self.api = Server(None, str(self.folder), None, *processes.free_ports(1))
+        self.api = RestClient(f"127.0.0.1:{processes.free_ports(1)[0]}")
         self.worker: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
@@ -100,11 +99,7 @@ class Debezium(Highwater):
         """Returns whether the worker accepts requests."""
         if self.worker and self.worker.poll() is not None:
             raise RuntimeError("Kafka Connect's worker exited:\n" + processes.tail_of(self.folder / "worker.log"))
-        try:
-            self.api.rest("GET", "/health")
-        except (OSError, RestError):
-            return False
-        return True
+        return self.api.responds("/health")
 
     def create(self, name: str, config: dict[str, str]) -> None:
         """Creates a connector."""

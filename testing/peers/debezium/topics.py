@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from testing.support.waiting import wait_until
+
 TIMEOUT = 120
 LISTING_INTERVAL = 0.3
 INTERNAL_TOPIC = re.compile(r"highwater\.|_(?!_debezium)")
@@ -81,16 +83,16 @@ class Reader:
 def read_all(bootstrap: str) -> list[RawRecord]:
     """Reads every partition to its current end. Records are ordered by topic, partition and offset."""
     reader = Reader(bootstrap)
-    deadline = time.monotonic() + TIMEOUT
+    topics: dict[str, list[RawRecord]] = {}
+
+    def has_ended() -> bool:
+        topics.update(reader.poll())
+        return reader.assigned <= reader.ended
+
     try:
-        while True:
-            topics = reader.poll()
-            if reader.assigned <= reader.ended:
-                records = [record for each in topics.values() for record in each]
-                return sorted(records, key=lambda record: (record.topic, record.partition))
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"did not reach the end of {sorted(reader.assigned - reader.ended)}")
-            time.sleep(0.05)
+        wait_until("every partition ends", has_ended, TIMEOUT, details=lambda: sorted(reader.assigned - reader.ended))
+        records = [record for each in topics.values() for record in each]
+        return sorted(records, key=lambda record: (record.topic, record.partition))
     finally:
         reader.close()
 

@@ -91,11 +91,9 @@ class OurServer:
     """The binary, on a folder of its own."""
 
     def __init__(self, folder):
-        port, http = processes.free_ports(2)
-        home = kafka.Embedded(folder, port)
-        self.server = highwater.Server(highwater.build(), folder, home, http)
+        self.server = highwater.Server(highwater.build(), folder)
         self.server.start()
-        self.broker, self.data = home.address, home.data
+        self.broker, self.data = self.server.home.address, self.server.home.data
 
     def topic(self, name, partitions):
         """Makes a topic."""

@@ -18,14 +18,13 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 
 from testing.stress.hostile import flood
-from testing.support import kafka
 from testing.support import processes
 from testing.support import server as highwater
 from testing.stress.hostile import strangers
 from testing.support.paths import REPOSITORY
+from testing.support.waiting import wait_until
 
 SEED = int(os.environ.get("SEED", time.time_ns() % 1_000_000))
 SECONDS = int(os.environ.get("SECONDS", "60"))
@@ -75,8 +74,7 @@ class Watched:
 
     def gauge(self, name):
         """The sum of a metric over its labels."""
-        with urllib.request.urlopen(f"http://{self.server.http}/metrics", timeout=10) as answer:
-            text = answer.read().decode()
+        text = self.server.text("/metrics")
         return sum(float(value) for value in re.findall(rf"^{name}(?:{{.*}})? ([0-9.]+)$", text, re.M))
 
 
@@ -134,7 +132,7 @@ def all_gone(watched, before):
         return all(have <= had for have, had in zip(counts(watched), before))
 
     try:
-        processes.wait_until("the strangers are gone", GONE, gone, every=0.5)
+        wait_until("the strangers are gone", gone, GONE, every=0.5)
         return check("no connection, session or file is left of them", True)
     except TimeoutError:
         detail = f"{before} before, {counts(watched)} now"
@@ -206,7 +204,7 @@ def ended(lingering):
         return all(each.is_ended() for each in lingering.values())
 
     try:
-        processes.wait_until("they are ended", PATIENCE, all_ended, every=1)
+        wait_until("they are ended", all_ended, PATIENCE, every=1)
     except TimeoutError:
         pass
     left = [what for what, each in lingering.items() if not each.is_ended()]
@@ -256,8 +254,7 @@ def flooded(watched, client, port, slow_ones):
 
 def make_server(binary, folder):
     """One with the embedded log, on free ports."""
-    kafka_port, http_port = processes.free_ports(2)
-    return highwater.Server(binary, folder, kafka.Embedded(folder, kafka_port), http_port)
+    return highwater.Server(binary, folder)
 
 
 def few_files(binary, folder):
@@ -266,13 +263,10 @@ def few_files(binary, folder):
     server = make_server(binary, folder)
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (300, hard))
-    shell = ["bash", "-c", 'ulimit -Hn 300 && exec "$0" "$@"', binary, "server", *server.home.flags()]
-    server.child = processes.start(
-        [*shell, "--http-listen", server.http], server.log
-    )  # fmt: skip
+    server.spawn(prefix=["bash", "-c", 'ulimit -Hn 300 && exec "$0" "$@"'])
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     try:
-        processes.wait_until("Highwater answers", 90, server.answers)
+        wait_until("Highwater answers", server.answers, 90)
         client = RealClient(server)
         make_topic(server)
         slow_ones = flood.Flood(int(server.kafka.rsplit(":", 1)[1]), 600, strangers.kafka_head(50 << 20) + b"\0" * 99)

@@ -1,15 +1,15 @@
 """A real server that captures a simulated Oracle database, for the tests in this folder."""
 
 import json
-import os
 import subprocess
 import tempfile
 import unittest
 
 from testing.demos.oracle.oracle_truth import read_lines, read_tables, write_books
-from testing.support import kafka, processes
+from testing.support import processes
 from testing.support.oracle_database import Database, build
 from testing.support.server import RestError, Server
+from testing.support.waiting import wait_until
 
 __all__ = ["PipelineTest", "RestError", "read_tables"]
 
@@ -25,8 +25,8 @@ class PipelineTest(unittest.TestCase):
         folder = tempfile.TemporaryDirectory(prefix="highwater-oracle-")
         self.addCleanup(folder.cleanup)
         self.folder = folder.name
-        (binary, self.simulator, _), (kafka_port, http_port) = build(), processes.free_ports(2)
-        self.server = Server(binary, self.folder, kafka.make("embedded", self.folder, kafka_port), http_port)
+        binary, self.simulator, _ = build()
+        self.server = Server(binary, self.folder)
         self.server.configure('[worker]\nexactly_once_source_support = "enabled"\n')
         self.server.start()
         self.addCleanup(self.server.stop)
@@ -44,7 +44,7 @@ class PipelineTest(unittest.TestCase):
         return read_lines(self.folder, "history")
 
     def until(self, what, condition):
-        return processes.wait_until(what, TIMEOUT, condition, every=0.1)
+        return wait_until(what, condition, every=0.1)
 
     def rest(self, method, path, body=None):
         return self.server.rest(method, f"/connectors/{self.name}{path}", body)
@@ -71,9 +71,7 @@ class PipelineTest(unittest.TestCase):
         self.until("a later heartbeat", lambda: len(self.records("cdc.cdc.heartbeat")) > beats + 1)
 
     def cli(self, *words):
-        addresses = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
-        command = [self.server.binary, *words]
-        return subprocess.run(command, env=os.environ | addresses, capture_output=True, text=True, timeout=TIMEOUT)
+        return self.server.run(words)
 
     def kcat(self, *words, text=b""):
         command = ["kcat", "-b", self.server.kafka, "-q", "-X", "fetch.wait.max.ms=10", *words]

@@ -11,10 +11,10 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from testing.e2e.sqlserver.sqlserver_pipeline import TIMEOUT, Connector, embedded_server
-from testing.support import processes
-from testing.support.server import RestError, build
+from testing.e2e.sqlserver.sqlserver_pipeline import TIMEOUT, Connector
+from testing.support.server import RestError, Server, build
 from testing.support.sqlserver_database import Address, Double, quoted, text
+from testing.support.waiting import wait_until
 
 URL = os.environ.get("HW_SQLSERVER_URL", "")
 READER, PASSWORD = f"highwater_test_{secrets.token_hex(4)}", f"Aa1-{secrets.token_hex(12)}"
@@ -50,7 +50,7 @@ def binary():
 
 @cache
 def shared_server():
-    server = embedded_server(binary(), new_folder())
+    server = Server(binary(), new_folder())
     atexit.register(server.kill)
     server.configure(WORKER.format("disabled", 100))
     server.start()
@@ -92,7 +92,7 @@ class SourceTest(unittest.TestCase):
         self.use(add_reader(double.address))
 
     def use_own_server(self, exactly_once="disabled", flush_ms=100):
-        self.server = embedded_server(binary(), new_folder())
+        self.server = Server(binary(), new_folder())
         self.addCleanup(self.server.kill)
         self.server.configure(WORKER.format(exactly_once, flush_ms))
         self.server.start()
@@ -166,7 +166,7 @@ class SourceTest(unittest.TestCase):
         """Waits until the capture job has copied every commit so far. Returns the LSN of a marker after them."""
         self.mark()
         query = f"SELECT __$start_lsn FROM cdc.dbo_zz_marker_CT WHERE id = {self.markers}"
-        return processes.wait_until("the capture job runs", TIMEOUT, lambda: self.sql(query), every=0.02)[0][0]
+        return wait_until("the capture job runs", lambda: self.sql(query), TIMEOUT, every=0.02)[0][0]
 
     def records(self, ops="cud"):
         """Waits until every commit so far is delivered. Returns the trail's records, without the markers."""
@@ -226,8 +226,5 @@ class SourceTest(unittest.TestCase):
 
     def cli(self, *arguments):
         """Returns the output of a command."""
-        places = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
-        done = subprocess.run(
-            [binary(), *arguments], env=os.environ | places, capture_output=True, text=True, timeout=TIMEOUT
-        )
+        done = self.server.run(arguments)
         return done.stdout + done.stderr

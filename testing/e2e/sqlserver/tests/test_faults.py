@@ -6,7 +6,7 @@ import json
 
 from testing.e2e.sqlserver.sqlserver_pipeline import TIMEOUT
 from testing.e2e.sqlserver.tests.harness import PAGE, PASSWORD, READER, SourceTest, certificate
-from testing.support import processes
+from testing.support.waiting import wait_until
 
 
 class Switched(SourceTest):
@@ -153,7 +153,7 @@ class Long(SourceTest):
         self.sql(f"REVOKE VIEW DATABASE STATE FROM {READER}")
         self.start({"capture.stall.timeout.ms": "1000"})
         self.session.switch(agent=0)
-        processes.wait_until("the doctor reports it", TIMEOUT, lambda: "capture job" in self.cli("doctor"))
+        wait_until("the doctor reports it", lambda: "capture job" in self.cli("doctor"), TIMEOUT)
 
     def test_a_long_scan_is_not_a_stopped_job(self):
         self.use_own_double()

@@ -28,9 +28,9 @@ from testing.demos.replicate.engines import Engine, MySqlEngine, PostgresEngine
 from testing.peers.debezium.case import JSON
 from testing.peers.debezium.jdbc.jdbc_cases import CASES, CHANGES, FORMATS, SETUP, Case
 from testing.peers.debezium.jdbc.jdbc_worker import JDBC_SINK, JdbcWorker, failure, start_registry
-from testing.support import kafka, processes
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD, DATABASE
 from testing.support.server import RestError, Server, build
+from testing.support.waiting import wait_until
 
 TIMEOUT = 300
 JAVA = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx1g"]
@@ -117,8 +117,7 @@ class Referee:
     """The servers of one comparison."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        kafka_port, http_port = processes.free_ports(2)
-        self.highwater = Server(build(), str(folder), kafka.make("embedded", str(folder), kafka_port), http_port)
+        self.highwater = Server(build(), folder)
         self.highwater.configure("[worker]\noffset_flush_interval_ms = 1000\n")
         self.connect = JdbcWorker(folder, self.highwater.kafka, JAVA)
         self.workers: dict[str, Server] = {"debezium": self.connect, "highwater": self.highwater}
@@ -173,7 +172,7 @@ class Referee:
             except subprocess.CalledProcessError:  # The topic does not exist yet.
                 return False
 
-        processes.wait_until(f"marker {count} arrives", TIMEOUT, lambda: all(map(has_arrived, FORMATS)), every=0.3)
+        wait_until(f"marker {count} arrives", lambda: all(map(has_arrived, FORMATS)), TIMEOUT, every=0.3)
 
     def start_sink(self, case: Case, side: str) -> None:
         """Creates a side's database and its sink."""
@@ -203,7 +202,7 @@ class Referee:
             return stored == ends or failure(worker, name) is not None
 
         try:
-            processes.wait_until(f"{name} has read its topics", TIMEOUT, is_done, every=0.2)
+            wait_until(f"{name} has read its topics", is_done, TIMEOUT, every=0.2)
             return failure(worker, name)
         finally:
             worker.rest("DELETE", f"/connectors/{name}")

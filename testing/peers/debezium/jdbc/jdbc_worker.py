@@ -8,16 +8,17 @@ from pathlib import Path
 from testing.peers.debezium.case import JSON
 from testing.simulators.registry import Handler, Registry
 from testing.support import processes
+from testing.support.kafka import Running
 from testing.support.paths import DEBEZIUM_SCRIPT
 from testing.support.server import RestError, Server
+from testing.support.waiting import wait_until
 
 JDBC_SINK = "io.debezium.connector.jdbc.JdbcSinkConnector"
 
 
 def classpath(plugins: Sequence[str] = ("jdbc", "avro")) -> str:
     """Resolves Kafka Connect and plugins, named as for fetch.sh, with Maven. Returns their class path."""
-    fetch = DEBEZIUM_SCRIPT
-    files = [subprocess.check_output([fetch, part], text=True).strip() for part in plugins]
+    files = [subprocess.check_output([DEBEZIUM_SCRIPT, part], text=True).strip() for part in plugins]
     return ":".join(Path(file).read_text() for file in files)
 
 
@@ -30,7 +31,7 @@ class JdbcWorker(Server):
         self.plugins = plugins
         self.folder = folder / "connect"
         self.folder.mkdir()
-        super().__init__("java", str(self.folder), None, *processes.free_ports(1))
+        super().__init__("java", self.folder, Running(broker))
         self.broker = broker
         self.java_options = java_options
 
@@ -50,17 +51,7 @@ class JdbcWorker(Server):
         options = ["-Duser.timezone=UTC", "-Dfile.encoding=UTF-8", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         main = ["-cp", classpath(self.plugins), "org.apache.kafka.connect.cli.ConnectStandalone", str(path)]
         self.child = processes.start(["java", *self.java_options, *options, *main], self.log)
-        processes.wait_until("Kafka Connect's worker answers", 300, self.is_ready, every=0.2)
-
-    def is_ready(self) -> bool:
-        """Returns whether the worker accepts requests."""
-        if self.child and self.child.poll() is not None:
-            raise RuntimeError(f"Kafka Connect's worker exited:\n{processes.tail_of(self.log)}")
-        try:
-            self.rest("GET", "/health")
-        except (OSError, RestError):
-            return False
-        return True
+        wait_until("Kafka Connect's worker answers", lambda: self.answers("/health"), 300, every=0.2)
 
 
 def failure(worker: Server, name: str) -> str | None:

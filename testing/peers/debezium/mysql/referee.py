@@ -38,6 +38,7 @@ from testing.support import processes
 from testing.support.mysql import CAPTURE, Database
 from testing.support.paths import DEBEZIUM_SCRIPT, MYSQL_SCRIPT
 from testing.support.server import build
+from testing.support.waiting import wait_until
 
 if __name__ == "__main__" and not find_spec("confluent_kafka"):
     from testing.peers.kafka_clients.clients import PYTHON
@@ -91,10 +92,7 @@ class Debezium:
         def has_arrived() -> bool:
             return sum(line["topic"] == topic for line in self.lines(case)) >= count
 
-        try:
-            processes.wait_until(f"Debezium writes to {topic}", TIMEOUT, has_arrived, every=0.2)
-        except TimeoutError as error:
-            raise TimeoutError(f"{error}\n{processes.tail_of(self.log)}") from None
+        wait_until(f"Debezium writes to {topic}", has_arrived, TIMEOUT, 0.2, lambda: processes.tail_of(self.log))
 
     def records(self, case: Case) -> list[RawRecord]:
         """Returns a case's records as its converters write them. Keys.java prints only the names of headers."""
@@ -187,7 +185,7 @@ class Referee:
             records = self.highwater.reader.poll().get(topic, [])
             return records if any(text.encode() in (record.key or b"") for record in records) else []
 
-        return list(processes.wait_until(f"Highwater writes to {topic}", TIMEOUT, arrived))
+        return list(wait_until(f"Highwater writes to {topic}", arrived, TIMEOUT))
 
     def capture(self) -> dict[str, tuple[list[Record], list[Record]]]:
         """Runs the cases, and returns Debezium's and Highwater's records of those in which both reached the end."""

@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
-from testing.support.server import Server
+from testing.support.rest import RestClient
 
 
-def create_at(server: Server, config: Mapping[str, str], offset: Mapping[str, object]) -> None:
+def create_at(server: RestClient, config: Mapping[str, str], offset: Mapping[str, object]) -> None:
     """Creates a stopped connector that is named after its topic prefix, and sets its offset."""
     name = config["topic.prefix"]
     server.rest("POST", "/connectors", {"name": name, "config": config, "initial_state": "STOPPED"})

@@ -34,6 +34,7 @@ from testing.support import processes
 from testing.support.paths import DEBEZIUM_SCRIPT
 from testing.support.server import build
 from testing.support.sqlserver_database import Double, restart_with_packages
+from testing.support.waiting import wait_until
 
 if __name__ == "__main__":
     restart_with_packages()
@@ -147,7 +148,7 @@ class Referee:
             records = self.highwater.reader.poll().get(topic, [])
             return records if any(b'"id":%d}' % row in (record.key or b"") for record in records) else []
 
-        return list(processes.wait_until(f"Highwater writes to {topic}", TIMEOUT, arrived))
+        return list(wait_until(f"Highwater writes to {topic}", arrived, TIMEOUT))
 
     def step(self, table: str, row: int) -> None:
         """Writes a marker in every case, unless it exists, and waits for it."""
@@ -160,7 +161,7 @@ class Referee:
             return all(len(self.debezium.lines(case, table)) >= row for case in self.cases)
 
         try:
-            processes.wait_until(f"Debezium delivers {table}", TIMEOUT, has_arrived, every=0.3)
+            wait_until(f"Debezium delivers {table}", has_arrived, TIMEOUT, every=0.3)
         except TimeoutError as error:
             raise TimeoutError(f"{error}\n{processes.tail_of(self.debezium.log, 60)}") from None
 

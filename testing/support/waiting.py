@@ -1,0 +1,27 @@
+"""Waits for a condition."""
+
+import os
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+# In seconds. Only a failing test waits this long.
+TIMEOUT = int(os.environ.get("HW_TIMEOUT", "180"))
+
+Found = TypeVar("Found")
+
+
+def wait_until(
+    what: str,
+    condition: Callable[[], Found | None],
+    seconds: float = TIMEOUT,
+    every: float = 0.05,
+    details: Callable[[], object] | None = None,
+) -> Found:
+    """Calls `condition` until it returns a true value, and returns that. The TimeoutError includes `details()`."""
+    deadline = time.monotonic() + seconds
+    while not (found := condition()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {seconds} s in vain until {what}" + (f"\n{details()}" if details else ""))
+        time.sleep(every)
+    return found
