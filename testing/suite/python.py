@@ -71,8 +71,7 @@ def parts(name: str = "", root: Path = TESTING) -> list[Part]:
     in_ci = {entry.declaration.part for entry in found if not entry.declaration.full}
     for entry in found:
         part = entry.declaration.part
-        if not name or entry.may_have(name):
-            groups[f"{part}/full" if entry.declaration.full and part in in_ci else part].append(entry)
+        groups[f"{part}/full" if entry.declaration.full and part in in_ci else part].append(entry)
     return [
         Part(
             part,
@@ -89,7 +88,7 @@ def parts(name: str = "", root: Path = TESTING) -> list[Part]:
 def run(members: Sequence[Entry], name: str, result: Result) -> None:
     """Runs a part. Its unittest files with the same needs run in one process, so they can share servers."""
     processes: dict[tuple[str, Declaration], list[Entry]] = defaultdict(list)
-    for entry in members:
+    for entry in (entry for entry in members if not name or entry.may_have(name)):
         shared = replace(entry.declaration, only=(), skip=())
         processes[entry.module if entry.is_script else "", shared].append(entry)
     for (script, declaration), files in processes.items():
