@@ -1,7 +1,5 @@
 //! A list shows no more than the routes of its items, for each role and for single grants.
 
-use std::time::Duration;
-
 use highwater_testkit::Deadline;
 use serde_json::json;
 
