@@ -10,25 +10,17 @@ from unittest.mock import MagicMock
 
 from testing.support.paths import REPOSITORY, TESTING
 
-SCRIPTS = sorted(path for path in TESTING.rglob("*.py") if not {"target", "node_modules"} & set(path.parts))
-# Scripts install these into virtual environments of their own.
-THIRD_PARTY = {
-    "aiokafka",
-    "aiosnow",
-    "confluent_kafka",
-    "highwater_client",
-    "jsonschema",
-    "kafka",
-    "openapi_spec_validator",
-    "oracledb",
-    "playwright",
-    "pysnc",
-    "pysnow",
-    "requests",
-    "standardwebhooks",
-    "websockets",
-    "yaml",
+SOURCES = {
+    path: path.read_text(encoding="utf-8")
+    for path in sorted(TESTING.rglob("*.py"))
+    if not {"target", "node_modules"} & set(path.relative_to(TESTING).parts)
 }
+# The other files are imported by these, or are input for a tool such as Django.
+SCRIPTS = [path for path, text in SOURCES.items() if re.search(r"^from testing\b|__main__", text, re.M)]
+IMPORTED = {name for text in SOURCES.values() for name in re.findall(r"^(?:from|import) (\w+)", text, re.M)}
+# A file's bare name is a stale import, apart from `kafka`, which is also a client library.
+OWN = {"testing", *(path.stem for path in SOURCES)} - {"kafka"}
+THIRD_PARTY = IMPORTED - OWN - sys.stdlib_module_names
 
 
 class Placeholder(MagicMock):
@@ -62,4 +54,4 @@ class Imports(unittest.TestCase):
                 importlib.import_module(".".join(path.relative_to(REPOSITORY).with_suffix("").parts))
 
     def test_no_script_edits_the_search_path(self):
-        self.assertEqual([path for path in SCRIPTS if re.search(r"\bsys\.path\b", path.read_text())], [])
+        self.assertEqual([path for path, text in SOURCES.items() if re.search(r"\bsys\.path\b", text)], [])

@@ -12,6 +12,7 @@ from testing.e2e.verify.engines import ENVIRONMENT, TIMEOUT, Schema, binary
 from testing.support import processes
 from testing.support.kafka import Embedded
 from testing.support.server import Server
+from testing.support.waiting import wait_until
 
 
 class Mismatch(AssertionError):
@@ -101,7 +102,7 @@ def drop(database: Schema) -> None:
             return False
         return True
 
-    processes.wait_until(f"{database.name} is dropped", TIMEOUT, is_dropped)
+    wait_until(f"{database.name} is dropped", is_dropped)
 
 
 @contextmanager

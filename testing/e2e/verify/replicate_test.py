@@ -1,6 +1,5 @@
 """The base class of the tests that run `highwater replicate`: a server, and a shell that reaches it."""
 
-import os
 import re
 import subprocess
 import tempfile
@@ -8,9 +7,7 @@ import unittest
 from pathlib import Path
 from typing import ClassVar
 
-from testing.e2e.verify.engines import ENVIRONMENT, PASSWORD, TIMEOUT, Schema, binary
-from testing.support import processes
-from testing.support.kafka import Embedded
+from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary
 from testing.support.server import Server
 
 TABLES = """CREATE TABLE orders (id int PRIMARY KEY, n int, note varchar(20)); CREATE TABLE other (id int PRIMARY KEY);
@@ -25,16 +22,11 @@ class ReplicateTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="hw-replicate.")))
-        http, kafka = processes.free_ports(2)
-        cls.server = Server(str(binary()), cls.folder, Embedded(cls.folder, kafka), http)
+        cls.server = Server(binary(), cls.folder)
         cls.addClassCleanup(cls.server.stop)
         cls.server.configure("worker.offset_flush_interval_ms = 100")
         cls.server.start()
-        cls.environment = ENVIRONMENT | {
-            "PATH": f"{binary().parent}{os.pathsep}{os.environ['PATH']}",
-            "HIGHWATER_URL": f"http://{cls.server.http}",
-            "HIGHWATER_BOOTSTRAP": cls.server.kafka,
-        }
+        cls.environment = {name: value for name, value in cls.server.environment().items() if name[:2] != "PG"}
 
     def shell(self, command: str, exit_code: int = 0) -> str:
         done = subprocess.run(

@@ -11,7 +11,7 @@ import subprocess
 import threading
 from contextlib import contextmanager
 
-from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary, mysql_server
+from testing.e2e.verify.engines import TIMEOUT, Schema, binary, mysql_server
 from testing.e2e.verify.replicate_test import TABLES, ReplicateTest
 from testing.e2e.verify.test_verify import TYPES, of
 from testing.support import processes

@@ -12,8 +12,8 @@ from testing.e2e.migrations import compare
 from testing.e2e.migrations.replication import default_schema, replication
 from testing.e2e.migrations.session import Session
 from testing.e2e.verify.engines import TIMEOUT
-from testing.support import processes
 from testing.support.packages import python_with
+from testing.support.waiting import wait_until
 
 PACKAGES = ["django==5.2.20", "alembic==1.20.1", "sqlalchemy==2.1.10", "psycopg[binary]==3.3.11", "pymysql==1.2.4"]
 HERE = Path(__file__).parent
@@ -60,7 +60,7 @@ def writing(source):
 
     def await_whole_round():
         first = len(rounds) + 1
-        processes.wait_until("every write of a round succeeds", TIMEOUT, lambda: any(rounds[first:]))
+        wait_until("every write of a round succeeds", lambda: any(rounds[first:]))
 
     writer = threading.Thread(target=write)
     writer.start()
