@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, Start, TaskStore,
+    ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, StaleTable, Start, TaskStore,
 };
 use tokio::time::Instant;
 
@@ -41,6 +41,8 @@ pub(crate) struct PostgresTask {
     initial: Vec<SourceItem>,
     /// The state of the last offset that was stored.
     stored: State,
+    /// Whether a barrier was requested before the stream began.
+    has_barrier: bool,
     /// An error that follows the items of the last poll.
     failed: Option<ConnectorError>,
     /// The number of items of the last poll, which is the estimate for the next.
@@ -57,6 +59,7 @@ impl PostgresTask {
             watch,
             initial,
             stored: State::Intent,
+            has_barrier: false,
             failed,
             last_poll_len: 0,
         }
@@ -117,7 +120,11 @@ impl PostgresTask {
             return store.store(&delivery.tracker.position(delivery.at).offset()).await;
         }
         let is_stored = self.stored == State::Streaming;
-        let stream = Stream::start((&self.settings, store), opening, delivery, is_stored).await?;
+        let mut stream =
+            Stream::start((&self.settings, store), opening, delivery, is_stored).await?;
+        if self.has_barrier {
+            stream.request_barrier();
+        }
         self.phase = Phase::Streaming(Box::new(stream));
         Ok(())
     }
@@ -143,6 +150,7 @@ impl SourceTask for PostgresTask {
             self.phase = Phase::Complete;
             return Ok(());
         };
+        self.initial = std::mem::take(&mut opened.items);
         opened.delivery.flush(&mut self.initial);
         opened.delivery.must_store = !self.initial.is_empty();
         let findings = std::mem::take(&mut opened.findings);
@@ -194,6 +202,29 @@ impl SourceTask for PostgresTask {
         self.watch = None;
         if let Phase::Streaming(stream) = std::mem::replace(&mut self.phase, Phase::Closed) {
             stream.stop().await;
+        }
+    }
+
+    fn request_barrier(&mut self) -> bool {
+        match &mut self.phase {
+            Phase::Streaming(stream) => stream.request_barrier(),
+            _ => self.has_barrier = true,
+        }
+        true
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        match &self.phase {
+            Phase::Streaming(stream) => stream.has_passed_barrier() && self.failed.is_none(),
+            Phase::Complete => true,
+            Phase::Snapshot(_) | Phase::Closed => false,
+        }
+    }
+
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        match &self.phase {
+            Phase::Streaming(stream) => stream.stale_tables().to_vec(),
+            _ => Vec::new(),
         }
     }
 

@@ -6,9 +6,9 @@ use highwater_connector::{ConnectorError, Retry};
 use tokio_postgres::Row;
 
 use super::server::QueryPoint;
-use super::{Catalog, HIDES_ROWS, IS_ORIGINAL, KEYS};
+use super::{BASE_TYPE, COMPUTED_FROM, Catalog, HIDES_ROWS, IS_ORIGINAL, KEYS, PARTITION_KEY};
 use crate::inventory::{
-    Attribute, Creation, Inventory, Member, Publication, Storage, Table, TypeParts,
+    AttachedRows, Attribute, Creation, Inventory, Member, Publication, Storage, Table, TypeParts,
 };
 use crate::name::TableName;
 use crate::pgoutput::ReplicaIdentity;
@@ -39,6 +39,7 @@ impl Catalog {
         let needs_all = publication.is_none()
             && matches!(settings.autocreate, Autocreate::AllTables | Autocreate::AllIfSafe);
         let sql = TABLES.replace("{hides rows}", HIDES_ROWS).replace("{is original}", IS_ORIGINAL);
+        let sql = sql.replace("{partition key}", PARTITION_KEY);
         let rows = self.rows("reading the tables", &sql, &[]).await?;
         let tables = rows.iter().map(table).collect::<Result<_, _>>()?;
         let mut inventory = Inventory::new(tables, publication, &settings.filter);
@@ -50,6 +51,7 @@ impl Catalog {
         };
         let oids: Vec<u32> = inventory.tables.values().filter(is_needed).map(|it| it.oid).collect();
         self.add_details(&mut inventory, &oids, settings.modes.is_some()).await?;
+        inventory.conceal_partition_keys(&settings.options.columns);
         inventory.types = self.types().await?;
         self.end().await?;
         inventory.visibility = point.visibility.clone();
@@ -64,7 +66,8 @@ impl Catalog {
         has_modes: bool,
     ) -> Result<(), ConnectorError> {
         let doing = "reading the columns and keys";
-        for row in self.rows(doing, ATTRIBUTES, &[&oids]).await? {
+        let sql = ATTRIBUTES.replace("{computed from}", COMPUTED_FROM).replace("{base}", BASE_TYPE);
+        for row in self.rows(doing, &sql, &[&oids]).await? {
             if let Some(table) = inventory.tables.get_mut(&row.get(0)) {
                 table.columns.push(attribute(&row));
             }
@@ -117,6 +120,14 @@ impl Catalog {
             parts.labels.extend(row.get::<_, Option<String>>(2).map(|label| (row.get(1), label)));
             parts.inner.extend(row.get::<_, Option<u32>>(3));
         }
+        for row in self.rows("reading the types", TYPE_VERSIONS, &[]).await? {
+            let parts = types.entry(row.get(0)).or_default();
+            parts.altered_by.extend(row.get::<_, bool>(3).then(|| row.get::<_, u32>(2)));
+            match row.get::<_, Option<String>>(1) {
+                Some(label) => drop(parts.label_versions.insert(label, row.get(2))),
+                None => parts.is_composite = true,
+            }
+        }
         Ok(types)
     }
 
@@ -140,6 +151,39 @@ impl Catalog {
             Err(error) if error.retry == Retry::Never => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Examines whether a partition had rows when it was attached. `readable` is the partition, or
+    /// a table above it through which the user may read it.
+    pub(crate) async fn rows_since_attachment(
+        &self,
+        partition: &Table,
+        readable: &Table,
+    ) -> Result<Option<AttachedRows>, ConnectorError> {
+        let (oid, doing) = (partition.oid, format!("probing {}", partition.name));
+        let sql = "SELECT coalesce(pg_get_partition_constraintdef($1), 'true')";
+        let constraint: String = self.one(&doing, sql, &[&oid]).await?.get(0);
+        let sql = format!(
+            "SELECT count(*), min(writer::text::int8) FILTER (WHERE place = '(0,1)')::oid,
+                    bool_and(age(writer) < age(h.xmin)
+                             OR writer = h.xmin AND command::text::int8 > h.cmin::text::int8)
+             FROM (SELECT xmin AS writer, cmin AS command, ctid AS place FROM {}
+                   WHERE tableoid = {oid} AND ({constraint}) LIMIT {PROBED_ROWS}) sample
+             LEFT JOIN pg_inherits h ON h.inhrelid = {oid}",
+            readable.name.sql()
+        );
+        let row = match self.once(&doing, &sql).await {
+            Ok(mut rows) => rows.pop(),
+            Err(error) if error.retry == Retry::Never => None,
+            Err(error) => return Err(error),
+        };
+        Ok(row.and_then(|row| match (row.get::<_, i64>(0), row.get(2)) {
+            (0, _) => Some(AttachedRows::None),
+            (count, Some(true)) if count < PROBED_ROWS.into() => row
+                .get::<_, Option<u32>>(1)
+                .map(|first_writer| AttachedRows::Newer { first_writer }),
+            _ => None,
+        }))
     }
 
     /// Returns the tables in `oids` whose files are empty. Locked tables are skipped.
@@ -171,7 +215,8 @@ const TABLES: &str = "
            c.relfilenode, c.reltoastrelid, c.xmin::text::oid, born.xmin::text::oid,
            t.xmin = born.xmin AND t.cmin = born.cmin AND age(n.xmin) > age(born.xmin),
            EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND {is original}),
-           ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition)
+           ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = c.oid AND NOT c.relispartition),
+           pg_get_expr(c.relpartbound, 0), CASE c.relkind WHEN 'p' THEN {partition key} END
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_type t ON t.oid = c.reltype
     JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     LEFT JOIN pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
@@ -181,12 +226,9 @@ const TABLES: &str = "
 const ATTRIBUTES: &str = "
     SELECT attrelid, attnum, attname::text, atttypid, xmin::text::oid, atthasmissing,
            attgenerated = 's', attgenerated = 'v',
-           CASE WHEN attgenerated <> 's' THEN '{}' ELSE ARRAY(
-               SELECT d.refobjsubid::int2 FROM pg_attrdef f
-               JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
-               WHERE f.adrelid = attrelid AND f.adnum = attnum AND d.refclassid = 1259
-                 AND d.refobjid = attrelid AND d.refobjsubid <> attnum) END
-    FROM pg_attribute WHERE attrelid IN (SELECT unnest($1::oid[])) AND attnum > 0 AND NOT attisdropped
+           {computed from}, atttypmod, format_type(atttypid, atttypmod), NOT attnotnull,
+           CASE WHEN atttypid < 10000 THEN atttypid ELSE coalesce({base}, atttypid) END
+    FROM pg_attribute a WHERE attrelid IN (SELECT unnest($1::oid[])) AND attnum > 0 AND NOT attisdropped
     ORDER BY attrelid, attnum";
 
 const IDENTITIES: &str = "
@@ -233,6 +275,15 @@ const TYPES: &str = "
     WHERE i.oid >= 16384 AND (i.typrelid = 0 OR i.typrelid IN (SELECT oid FROM pg_class WHERE relkind = 'c'))
     ORDER BY 1, 2, 3";
 
+/// Query for the transaction that last changed each enum label and each field of a composite type.
+/// The last value says whether that happened after the type was created.
+const TYPE_VERSIONS: &str = "
+    SELECT t.oid, p.label, p.writer::text::oid, NOT (p.writer = t.xmin AND p.command = t.cmin)
+    FROM (SELECT enumtypid AS type, enumlabel::text AS label, xmin AS writer, cmin AS command FROM pg_enum
+          UNION ALL SELECT c.reltype, NULL, a.xmin, a.cmin
+          FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid WHERE c.relkind = 'c') p
+    JOIN pg_type t ON t.oid = p.type";
+
 fn table(row: &Row) -> Result<Table, ConnectorError> {
     let letter = row.get::<_, &str>(5).bytes().next().unwrap_or(0);
     let has_original_column: bool = row.get(18);
@@ -255,6 +306,8 @@ fn table(row: &Row) -> Result<Table, ConnectorError> {
             has_original_column,
         },
         inherits: row.get(19),
+        bounds_clause: row.get::<_, Option<String>>(20).unwrap_or_default(),
+        partition_key: row.get::<_, Option<Vec<String>>>(21).unwrap_or_default(),
         identity_columns: Vec::new(),
         key: Vec::new(),
         has_deferrable_key: false,
@@ -275,6 +328,10 @@ fn attribute(row: &Row) -> Attribute {
         is_stored_generated: row.get(6),
         is_virtual: row.get(7),
         computed_from: row.get(8),
+        type_modifier: row.get(9),
+        type_name: row.get(10),
+        is_nullable: row.get(11),
+        base_type: row.get(12),
     }
 }
 

@@ -221,3 +221,32 @@ const IS_ORIGINAL: &str = "
     (a.xmin = born.xmin AND (a.cmin = born.cmin OR EXISTS (
         SELECT FROM pg_attrdef f WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum
         AND f.xmin = a.xmin AND f.cmin = a.cmin)))";
+
+/// The columns of the partition key of table `c`. NULL if the key has an expression, or if another
+/// database could compare its values differently.
+const PARTITION_KEY: &str = "
+    (SELECT CASE WHEN bool_and(a.attnum IS NOT NULL AND o.opcdefault AND o.opcnamespace = 11
+                               AND CASE k.partstrat WHEN 'r' THEN o.opcintype <> 'anyenum'::regtype
+                                                                  AND k.partcollation[i] = 0
+                                                    ELSE l.collisdeterministic IS NOT FALSE END)
+                 THEN array_agg(a.attname::text ORDER BY i) END
+     FROM pg_partitioned_table k CROSS JOIN generate_series(0, k.partnatts - 1) i
+     JOIN pg_opclass o ON o.oid = k.partclass[i] LEFT JOIN pg_collation l ON l.oid = k.partcollation[i]
+     LEFT JOIN pg_attribute a ON a.attrelid = k.partrelid AND a.attnum = k.partattrs[i]
+     WHERE k.partrelid = c.oid)";
+
+/// The numbers of the columns that the stored generated column `a` reads, from release 15 on.
+const COMPUTED_FROM: &str = "
+    CASE WHEN a.attgenerated <> 's' THEN '{}' ELSE ARRAY(
+        SELECT d.refobjsubid::int2 FROM pg_attrdef f
+        JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
+        WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum AND d.refclassid = 1259
+          AND d.refobjid = a.attrelid AND d.refobjsubid <> a.attnum) END";
+
+/// The type of column `a` under its domains.
+const BASE_TYPE: &str = "
+    (WITH RECURSIVE down AS (
+         SELECT t.oid, t.typtype, t.typbasetype FROM pg_type t WHERE t.oid = a.atttypid
+         UNION ALL SELECT t.oid, t.typtype, t.typbasetype
+         FROM pg_type t JOIN down ON down.typtype = 'd' AND t.oid = down.typbasetype)
+     SELECT oid FROM down WHERE typtype <> 'd' LIMIT 1)";

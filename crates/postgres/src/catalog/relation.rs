@@ -1,16 +1,25 @@
 //! Looks up the facts about a table that a Relation message leaves out.
 
+use std::time::Duration;
+
 use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_connector::ConnectorError;
+use tokio::time::Instant;
 use tokio_postgres::Row;
 
-use super::{Catalog, IS_ORIGINAL, KEYS};
+use super::{COMPUTED_FROM, Catalog, IS_ORIGINAL, KEYS, PARTITION_KEY};
 use crate::name::TableName;
 use crate::pgoutput::Relation;
 use crate::schema::column_type::{ColumnFacts, type_id};
+use crate::schema::labels::EnumType;
 use crate::schema::lineage::Lineage;
+use crate::schema::partition::Place;
 use crate::schema::relation::RelationFacts;
-use crate::schema::table_schema::TableFacts;
+use crate::schema::table_schema::{CatalogColumn, TableFacts};
+
+/// The longest wait for streamed DDL to become visible in the catalog.
+const VISIBILITY_WAIT: Duration = Duration::from_secs(2);
+const VISIBILITY_PAUSE: Duration = Duration::from_millis(10);
 
 impl Catalog {
     /// Returns the catalog facts needed to build a table's records. The columns and the `key` are
@@ -23,23 +32,65 @@ impl Catalog {
     ) -> Result<TableFacts, ConnectorError> {
         let doing = "looking up the columns and parents of a table";
         let mut lineage = Lineage { oids: vec![oid], ..Lineage::default() };
-        for row in self.rows(doing, PARENTS, &[&oid]).await? {
+        let mut places = Vec::new();
+        let sql = PARENTS.replace("{partition key}", PARTITION_KEY);
+        for row in self.rows(doing, &sql, &[&oid]).await? {
             if row.get(2) {
+                let (clause, key): (Option<&str>, Option<_>) = (row.get(4), row.get(5));
+                places.push(Place::new(row.get(3), clause.unwrap_or(""), key.unwrap_or_default()));
                 lineage.oids.push(row.get(3));
                 lineage.ancestors.push(name(&row));
             } else {
                 lineage.inherited.insert(row.get(3), name(&row));
             }
         }
-        let generated = self.rows(doing, GENERATED, &[&oid]).await?;
-        let generated = generated.iter().map(|row| row.get(0)).collect();
-        let mut facts = TableFacts { lineage, generated, ..TableFacts::default() };
+        let mut facts = TableFacts { lineage, places, ..TableFacts::default() };
+        let root = facts.root(oid);
+        facts.attributes = self.attributes(oid).await?;
+        match root == oid {
+            true => facts.number_in_root(&facts.attributes.clone()),
+            false => facts.number_in_root(&self.attributes(root).await?),
+        }
         if has_modes {
             facts.columns =
                 self.rows(doing, FORMED_COLUMNS, &[&oid]).await?.iter().map(formed).collect();
             facts.key = key.to_vec();
         }
         Ok(facts)
+    }
+
+    /// Returns all columns that a table ever had, in the order of their numbers.
+    async fn attributes(&self, oid: u32) -> Result<Vec<CatalogColumn>, ConnectorError> {
+        let sql = ATTRIBUTES.replace("{is original}", IS_ORIGINAL);
+        let sql = sql.replace("{computed from}", COMPUTED_FROM);
+        let column = |row: &Row| CatalogColumn {
+            number: row.get(0),
+            name: row.get(1),
+            is_dropped: row.get(2),
+            version: row.get(3),
+            is_original: row.get(4),
+            is_generated: row.get(5),
+            computed_from: row.get(6),
+            root_number: None,
+        };
+        let rows = self.rows("looking up the columns of a table", &sql, &[&oid]).await?;
+        Ok(rows.iter().map(column).collect())
+    }
+
+    /// Waits until the catalog shows the DDL that a streamed transaction ran on a table, if it ran
+    /// any. Returns false if that takes too long, as when its commit waits for a synchronous standby.
+    async fn await_ddl(&self, oid: u32, xid: u32) -> Result<bool, ConnectorError> {
+        if self.point(None).await?.visibility.has_ended(xid) {
+            return Ok(true);
+        }
+        let began = Instant::now();
+        while !self.rows("waiting for a commit", HOLDS_TABLE, &[&oid, &xid]).await?.is_empty() {
+            if began.elapsed() > VISIBILITY_WAIT {
+                return Ok(false);
+            }
+            tokio::time::sleep(VISIBILITY_PAUSE).await;
+        }
+        Ok(true)
     }
 
     /// Returns the partitions of a table, at all levels.
@@ -59,13 +110,15 @@ impl Catalog {
         Ok(self.rows("looking up a rebuilt table", sql, &[&oid]).await?.first().map(|_| oid))
     }
 
-    /// Returns the current catalog facts about a replicated table.
+    /// Returns the current catalog facts about a table that the transaction `xid` changed.
     pub(crate) async fn facts(
         &self,
         relation: &Relation,
+        xid: u32,
         has_modes: bool,
     ) -> Result<RelationFacts, ConnectorError> {
         let doing = "looking up a replicated table";
+        let is_being_altered = !self.await_ddl(relation.oid, xid).await?;
         let (oids, modifiers): (Vec<u32>, Vec<i32>) =
             relation.columns.iter().map(|column| (column.type_oid, column.type_modifier)).unzip();
         let types = self.rows(doing, TYPE_NAMES, &[&oids, &modifiers]).await?;
@@ -73,52 +126,82 @@ impl Catalog {
         let rebuilt_table = self.rebuilt_table(relation).await?;
         let index = self.rows(doing, KEYS, &[&&[relation.oid][..], &has_modes]).await?.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
-        let table = self.table_facts(relation.oid, &key, has_modes).await?;
+        let mut table = self.table_facts(relation.oid, &key, has_modes).await?;
+        if is_being_altered {
+            table.attributes.clear();
+        }
+        let mut facts = RelationFacts {
+            type_names,
+            rebuilt_table,
+            is_being_altered,
+            ..RelationFacts::default()
+        };
+        if oids.iter().any(|oid| *oid >= FIRST_USER_OID) {
+            for row in self.rows(doing, ENUMS, &[&oids]).await? {
+                facts.enums.insert(row.get(0), EnumType { oid: row.get(1), is_array: row.get(2) });
+            }
+        }
         let sql = RELATION.replace("{is original}", IS_ORIGINAL);
         // This comes last, so that it shows a drop or a detach that emptied the lineage.
         let Some(row) = self.rows(doing, &sql, &[&relation.oid]).await?.pop() else {
-            return Ok(RelationFacts { type_names, rebuilt_table, ..RelationFacts::default() });
+            return Ok(facts);
         };
         Ok(RelationFacts {
             exists: true,
             is_partitioned: row.get(0),
-            rebuilt_table,
-            column_numbers: row
-                .get::<_, Vec<String>>(1)
-                .into_iter()
-                .zip(row.get::<_, Vec<i16>>(2))
-                .collect(),
-            all_columns_changed_by: row.get(3),
+            all_columns_changed_by: row.get(1),
+            created_by: row.get(2),
+            attached_by: row.get(3),
             table,
             key,
             key_version: index.map(|row| row.get(1)),
-            type_names,
+            ..facts
         })
     }
 }
+
+/// The lowest OID of an object that `initdb` did not create.
+const FIRST_USER_OID: u32 = 16_384;
+
+const HOLDS_TABLE: &str = "
+    WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
+    SELECT FROM locks l JOIN locks x USING (virtualtransaction)
+    WHERE l.relation = $1 AND l.mode = 'AccessExclusiveLock' AND x.mode = 'ExclusiveLock'
+      AND x.transactionid::text::oid = $2";
+
+/// Query for the enum under each type in `$1`, and whether an array lies between them.
+const ENUMS: &str = "
+    WITH RECURSIVE down(type, oid, arrays) AS (
+        SELECT o, o, 0 FROM unnest($1::oid[]) o
+        UNION SELECT down.type, CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.typelem END,
+                     arrays + (t.typtype <> 'd')::int4
+        FROM down JOIN pg_type t ON t.oid = down.oid WHERE t.typtype = 'd' OR t.typelem <> 0)
+    SELECT down.type, down.oid, arrays = 1 FROM down JOIN pg_type t ON t.oid = down.oid
+    WHERE t.typtype = 'e' AND arrays < 2";
 
 const TYPE_NAMES: &str = "
     SELECT DISTINCT o, m, format_type(o, m) FROM unnest($1::oid[], $2::int4[]) AS t(o, m)
     WHERE EXISTS (SELECT FROM pg_type WHERE oid = o)";
 
 const RELATION: &str = "
-    SELECT c.relkind = 'p', coalesce(own.names, '{}'), coalesce(own.numbers, '{}'), own.changed_by
+    SELECT c.relkind = 'p', own.changed_by, born.xmin::text::oid,
+           (SELECT xmin::text::oid FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition LIMIT 1)
     FROM pg_class c JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     CROSS JOIN LATERAL (
-        SELECT array_agg(a.attname::text) AS names, array_agg(a.attnum) AS numbers,
-               CASE WHEN NOT bool_or({is original})
+        SELECT CASE WHEN NOT bool_or({is original})
                     THEN min(a.xmin::text::int8)::oid END AS changed_by
         FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) own
     WHERE c.oid = $1";
 
 /// The tables above a table, nearest first. They are either all partitioned or all inherited from.
 const PARENTS: &str = "
-    WITH RECURSIVE up(oid, depth) AS (
-        SELECT inhparent, 1 FROM pg_inherits WHERE inhrelid = $1
-        UNION SELECT h.inhparent, depth + 1 FROM pg_inherits h JOIN up ON h.inhrelid = up.oid)
-    SELECT n.nspname::text, p.relname::text, p.relkind = 'p', p.oid
-    FROM up JOIN pg_class p ON p.oid = up.oid JOIN pg_namespace n ON n.oid = p.relnamespace
-    ORDER BY depth, p.oid";
+    WITH RECURSIVE up(oid, child, depth) AS (
+        SELECT inhparent, inhrelid, 1 FROM pg_inherits WHERE inhrelid = $1
+        UNION SELECT h.inhparent, h.inhrelid, depth + 1 FROM pg_inherits h JOIN up ON h.inhrelid = up.oid)
+    SELECT n.nspname::text, c.relname::text, c.relkind = 'p', c.oid,
+           (SELECT pg_get_expr(relpartbound, 0) FROM pg_class WHERE oid = up.child), {partition key}
+    FROM up JOIN pg_class c ON c.oid = up.oid JOIN pg_namespace n ON n.oid = c.relnamespace
+    ORDER BY depth, c.oid";
 
 const PARTITIONS: &str = "
     WITH RECURSIVE down(oid) AS (
@@ -127,9 +210,11 @@ const PARTITIONS: &str = "
     SELECT n.nspname::text, p.relname::text
     FROM down JOIN pg_class p ON p.oid = down.oid JOIN pg_namespace n ON n.oid = p.relnamespace";
 
-const GENERATED: &str = "
-    SELECT attname::text FROM pg_attribute
-    WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated <> ''";
+const ATTRIBUTES: &str = "
+    SELECT a.attnum, a.attname::text, a.attisdropped, a.xmin::text::oid, {is original},
+           a.attgenerated <> '', {computed from}
+    FROM pg_attribute a JOIN pg_attribute born ON born.attrelid = a.attrelid AND born.attnum = -1
+    WHERE a.attrelid = $1 AND a.attnum > 0 ORDER BY a.attnum";
 
 fn name(row: &Row) -> TableName {
     TableName::new(row.get::<_, String>(0), row.get::<_, String>(1))

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tokio_postgres::{CopyOutStream, Row};
 
 use super::server::QueryPoint;
-use super::{Catalog, HIDES_ROWS, KEYS};
+use super::{BASE_TYPE, Catalog, HIDES_ROWS, KEYS};
 use crate::client::replication_connection::silent;
 use crate::error::{code, from_query};
 use crate::name::{TableName, literal, quoted};
@@ -148,7 +148,8 @@ impl Catalog {
         let Target { oid, column_list, has_generated, .. } = table;
         let index = self.rows(&table.doing(), KEYS, &[&&[*oid][..], &has_modes]).await?.pop();
         let key: Vec<String> = index.as_ref().map(|row| row.get(2)).unwrap_or_default();
-        let rows = self.rows(&table.doing(), COLUMNS, &[oid, column_list, has_generated]).await?;
+        let sql = COLUMNS.replace("{base}", BASE_TYPE);
+        let rows = self.rows(&table.doing(), &sql, &[oid, column_list, has_generated]).await?;
         let mut columns: Vec<Column> = rows.iter().map(column).collect();
         // Part of a key does not identify a row.
         let is_published = key.iter().all(|name| columns.iter().any(|it| it.name == *name));
@@ -309,11 +310,7 @@ const UNCHANGED: &str = "
 
 const COLUMNS: &str = "
     SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), NOT a.attnotnull, a.atttypid, a.atttypmod,
-           (WITH RECURSIVE down AS (
-                SELECT t.oid, t.typtype, t.typbasetype FROM pg_type t WHERE t.oid = a.atttypid
-                UNION ALL SELECT t.oid, t.typtype, t.typbasetype
-                FROM pg_type t JOIN down ON down.typtype = 'd' AND t.oid = down.typbasetype)
-            SELECT oid FROM down WHERE typtype <> 'd' LIMIT 1)
+           {base}
     FROM pg_attribute a
     WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
       AND coalesce(a.attnum = ANY ($2::int2[]), a.attgenerated = '' OR a.attgenerated = 's' AND $3)
@@ -322,13 +319,13 @@ const COLUMNS: &str = "
 fn column(row: &Row) -> Column {
     let (oid, modifier): (u32, i32) = (row.get(3), row.get(4));
     Column {
+        id: None,
         name: row.get(0),
         source_type: row.get(1),
         json_type: json_type(row.get::<_, Option<u32>>(5).unwrap_or(oid)).to_owned(),
         nullable: row.get(2),
         key: false,
         type_id: type_id(oid, modifier),
-        id: None,
     }
 }
 

@@ -5,14 +5,16 @@
 //! position that applies once the record is durable. The same messages produce the same records
 //! with the same identities, wherever the builder starts.
 
-use std::collections::{BTreeSet, HashMap};
+mod versions;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::debezium::side::Transaction;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Position, SourceItem, SourceRecord, TableDescription,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Position, SourceItem, SourceRecord,
 };
 
 use super::relations::{KnownRelation, Uncovered};
@@ -27,14 +29,13 @@ use crate::output::{Event, now_us};
 use crate::pgoutput::{self, Cell, Message, PgTime, Relation, ReplicaIdentity};
 use crate::preflight::lineage::check_new_partition;
 use crate::schema::column_type::domain_json_type;
-use crate::schema::ddl;
 use crate::schema::key_order::{Key, KeyOrder};
-use crate::schema::relation::{RelationFacts, flags_key, lacks_generated_key, observed};
+use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::Table;
 use crate::settings::{RECORD_LIMIT, Skipped};
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::signal;
-use crate::tracking::state::TableState;
+use crate::tracking::attribution::SentRows;
 
 /// The name of the ordered sequence (lane) that all changes of a PostgreSQL source belong to (rule
 /// P5).
@@ -124,6 +125,8 @@ pub(crate) struct EventBuilder {
     /// The relation of the last Relation message, until a change follows.
     described: Option<u32>,
     domains: HashMap<u32, &'static str>,
+    /// The enum labels that were passed to the tracker, by the OIDs of the table and the enum.
+    pub(super) labels: HashMap<(u32, u32), HashSet<String>>,
     open: Option<Open>,
     /// The newest record, held back until it is known whether it ends its transaction.
     pending: Option<SourceRecord>,
@@ -148,6 +151,7 @@ impl EventBuilder {
             relations: HashMap::new(),
             described: None,
             domains: HashMap::new(),
+            labels: HashMap::new(),
             open: None,
             pending: None,
             pending_begin: None,
@@ -210,6 +214,16 @@ impl EventBuilder {
     /// Clears the cached capture decision of every relation, after the stored state changed.
     pub(super) fn forget_attributions(&mut self) {
         self.relations.values_mut().for_each(|known| known.is_captured = None);
+    }
+
+    /// Clears the cached version of a table, after the catalog gave it a new description.
+    pub(super) fn forget_version(&mut self, oid: u32) {
+        self.relations.entry(oid).and_modify(|known| known.table = None);
+    }
+
+    /// Returns the id of the open transaction.
+    pub(super) fn open_xid(&self) -> Option<u32> {
+        self.open.as_ref().map(|open| open.xid)
     }
 
     /// Processes a message of `size` bytes that was truncated because it exceeded the size limit.
@@ -447,6 +461,11 @@ impl EventBuilder {
             }
         }
         self.changes.note(commit, &table, message);
+        if !table.enums.is_empty()
+            && let Message::Insert { new, .. } | Message::Update { new, .. } = message
+        {
+            self.note_labels(oid, &table, new, commit);
+        }
         if matches!(message, Message::Update { old: Some(_), .. }) {
             self.check_move(&table, &op, may_lack_row);
         }
@@ -544,12 +563,15 @@ impl EventBuilder {
         }
         lineage.related.extend(restricted.iter().cloned());
         for table in partition.into_iter().chain([known]) {
-            self.wants_survey |= tracker.note_rows(
-                (table.relation.oid, &table.name),
-                &known.name,
+            self.wants_survey |= tracker.note_rows(&SentRows {
+                oid: table.relation.oid,
+                name: &table.name,
+                places: &table.facts.table.places,
+                output_oid: oid,
+                output: &known.name,
                 is_captured,
                 commit,
-            );
+            });
         }
         let is_narrow = partition.is_some_and(|it| it.relation.identity != ReplicaIdentity::Full);
         let first = tracker.snapshots(&known.name).and_then(|it| it.first.as_ref());
@@ -566,84 +588,6 @@ impl EventBuilder {
         known.restricted_partitions = Some(restricted);
         (known.is_captured, known.first) = (Some(is_captured), first);
         Ok(())
-    }
-
-    /// Finds the table's current version. A new version is described first, and on a trail a DDL
-    /// record announces it.
-    fn resolve(
-        &mut self,
-        oid: u32,
-        lsn: Lsn,
-        out: &mut Vec<SourceItem>,
-    ) -> Result<Arc<Table>, ConnectorError> {
-        let (Some(open), Some(known)) = (&mut self.open, self.relations.get_mut(&oid)) else {
-            return Err(undescribed(oid));
-        };
-        let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
-        let KnownRelation { relation, name, facts, .. } = &*known;
-        // A table that cannot have its topic must leave no description, which a restart would trust.
-        output.topic(name)?;
-        // Under FULL the key comes from the current catalog. A transaction that predates a new key
-        // keeps the old key.
-        let stored_key =
-            tracker.table(oid).filter(|it| it.first_seen.is_none()).map(|it| it.key_names());
-        let has_new_key = stored_key.is_some_and(|mut key| {
-            key.clone().count() != facts.key.len() || !key.all(|it| facts.key.contains(it))
-        });
-        let key_pending = facts
-            .key_version
-            .filter(|xid| !flags_key(relation) && has_new_key && precedes(open.xid, *xid));
-        let newest = output.history.newest(&name.to_string());
-        let old_key = newest.map(|it| it.key_columns().map(str::to_owned).collect::<Vec<_>>());
-        let is_usable = facts.exists
-            && facts.key.iter().all(|key| relation.columns.iter().any(|it| it.name == *key));
-        let key =
-            if is_usable && key_pending.is_none() { Some(&facts.key) } else { old_key.as_ref() };
-        let mut table_facts = facts.table.clone();
-        table_facts.key = key.filter(|_| !flags_key(relation)).cloned().unwrap_or(table_facts.key);
-        table_facts.lineage = known.lineage.clone();
-        table_facts.lacks_key = match facts.exists {
-            true => lacks_generated_key(relation, facts),
-            false => tracker.table(oid).is_some_and(TableState::lacks_key),
-        };
-        let observed = observed(relation, facts, key.map(Vec::as_slice), &self.domains);
-        let resolved = output.resolve(name, observed, &table_facts, (&open.position, open.index));
-        let description = resolved.description;
-        if resolved.fresh {
-            // The held record goes first, or the description's position would cover it unwritten.
-            out.extend(
-                self.pending_begin
-                    .take()
-                    .into_iter()
-                    .chain(self.pending.take())
-                    .map(SourceItem::Record),
-            );
-            open.has_records = true;
-            let position =
-                tracker.position((*floor, partial(open.commit_lsn, open.index.max(open.skip))));
-            out.push(SourceItem::Record(output.description(&description, position)));
-        }
-        let mut table = output.table(name.clone(), &description, Some(relation), &table_facts)?;
-        table.has_narrow_partition = known.has_narrow_partition;
-        // A key from the current catalog may differ after a restart, so it must not produce an
-        // event.
-        let is_event = |before: &Arc<TableDescription>| {
-            flags_key(relation) || !has_same_columns(before, &description)
-        };
-        let before = resolved.before.filter(is_event).filter(|_| !output.is_per_table());
-        let is_renamed = |old: &str, new: &str| tracker.is_renamed(oid, facts, old, new);
-        let statement = before.map(|before| ddl::inferred(name, &before, &description, is_renamed));
-        let table = Arc::new(table);
-        (known.table, known.key_pending) = (Some(Arc::clone(&table)), key_pending);
-        if let Some(statement) = &statement {
-            self.emit(
-                &table,
-                Ok(Op::Ddl { statement, is_inferred: true, change: None }),
-                lsn,
-                out,
-            )?;
-        }
-        Ok(table)
     }
 
     /// Counts one event, and builds its records unless a stored offset covers it.
@@ -778,12 +722,6 @@ fn trimmed<'a>(
         }
         _ => Some(op),
     })
-}
-
-fn has_same_columns(first: &TableDescription, second: &TableDescription) -> bool {
-    let [first, second] =
-        [first, second].map(|it| it.columns.iter().map(|it| (&it.name, &it.type_id)));
-    first.eq(second)
 }
 
 fn message_too_large(prefix: &str, size: usize) -> ConnectorError {

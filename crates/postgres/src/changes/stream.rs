@@ -1,12 +1,14 @@
 //! The streaming phase. It passes messages to the event builder, and between transactions applies
 //! surveys, takes requests and advances snapshots.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::task::Signals;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Fact, Retry, SourceItem, TaskStore};
+use highwater_connector::{
+    CONNECTOR_NAME, ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore,
+};
 use tokio::time::{Instant, timeout};
 
 use super::event_builder::EventBuilder;
@@ -20,7 +22,8 @@ use crate::monitor::Watch;
 use crate::monitor::retained_wal::bytes;
 use crate::offset::lsn::Lsn;
 use crate::offset::{Reached, State, StoredOffset};
-use crate::output::delivery::Delivery;
+use crate::output::delivery::{Delivery, NOTICES};
+use crate::output::revise::Revision;
 use crate::pgoutput::Message;
 use crate::settings::{Settings, signals_topic};
 use crate::snapshot::changes::ChangeLog;
@@ -28,6 +31,7 @@ use crate::snapshot::incremental::{Incremental, StepContext};
 use crate::snapshot::request;
 use crate::snapshot::signal;
 use crate::tracking::compare::Survey;
+use crate::tracking::jobs::stale_notice;
 
 /// An idle position is stored at most this often (rule P1).
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
@@ -45,15 +49,24 @@ const SHORT_PAUSE: Duration = Duration::from_millis(5);
 /// when it is sent.
 const POLL_RECORDS: usize = 512;
 
-/// The recent table changes that the status shows.
-const NOTICES: usize = 10;
-
 /// The facts that a stream needs from the start of the task.
 pub(crate) struct Opening {
     pub(crate) session: Session,
     pub(crate) protocol: Protocol,
     /// The transactions that were running when the task started.
     pub(crate) running: Vec<u32>,
+}
+
+/// The progress of a barrier.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Barrier {
+    /// The signals topic is read once more, and a survey is requested.
+    Requested,
+    /// A survey whose [`Survey::barriers`] has reached this number is awaited.
+    Surveying(u64),
+    /// The queued snapshots are awaited.
+    Reading,
+    Passed,
 }
 
 /// The task's state while it streams.
@@ -78,10 +91,9 @@ pub(crate) struct Stream {
     is_surveyed: bool,
     /// The next transaction commits here or later.
     next_commit: Lsn,
-    notices: VecDeque<String>,
-    /// The warnings about tables whose consumers have stale copies, as of the last change of the
-    /// state.
-    stale: Vec<String>,
+    barrier: Option<Barrier>,
+    /// The tables whose consumers have stale copies, as of the last change of the state.
+    stale: Vec<StaleTable>,
     stored: Reached,
     /// False until the offset at the end of a preceding snapshot is stored.
     is_snapshot_stored: bool,
@@ -124,7 +136,7 @@ impl Stream {
             is_watched: false,
             is_surveyed: false,
             next_commit: stored.0,
-            notices: VecDeque::new(),
+            barrier: None,
             stored,
             is_snapshot_stored,
             idle_since: None,
@@ -227,7 +239,9 @@ impl Stream {
                 Event::Cut(size, prefix) => self.engine.cut(prefix, size, items)?,
                 Event::Message(_, Message::Relation(relation)) => {
                     let has_modes = self.settings.modes.is_some();
-                    let facts = in_time(self.catalog().await?.facts(&relation, has_modes)).await?;
+                    let xid = self.engine.open_xid().unwrap_or_default();
+                    let facts =
+                        in_time(self.catalog().await?.facts(&relation, xid, has_modes)).await?;
                     self.engine.relation(relation, facts);
                 }
                 Event::Message(lsn, message) => self.apply(&message, lsn, items).await?,
@@ -267,13 +281,27 @@ impl Stream {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let passed = self.engine.floor().max(self.next_commit);
+        if self.barrier == Some(Barrier::Requested) {
+            self.read_signals(items).await?;
+            self.barrier = Some(Barrier::Surveying(watch.request_barrier()));
+        }
         self.survey = self.survey.take().or_else(|| watch.survey());
         if let Some(survey) = self.survey.take_if(|survey| survey.barrier <= passed) {
-            self.apply_survey(&survey, items)?;
+            self.apply_survey(&survey, passed, items)?;
+            if matches!(self.barrier, Some(Barrier::Surveying(wanted)) if wanted <= survey.barriers)
+            {
+                match survey.has_unpublished || self.engine.delivery.tracker.has_doubts() {
+                    true => watch.hurry(),
+                    false => self.barrier = Some(Barrier::Reading),
+                }
+            }
             watch.compared(self.engine.delivery.tracker.files());
         }
         let EventBuilder { delivery, changes, .. } = &mut self.engine;
         while let Ok(record) = self.signals.records.try_recv() {
+            if record.offset < delivery.tracker.header().next_signal {
+                continue;
+            }
             request::take(&mut delivery.tracker, &record);
             delivery.checkpoint(items);
             // The request may name a table that is newer than the last survey.
@@ -302,16 +330,45 @@ impl Stream {
         if !items.is_empty() {
             self.stale = delivery.tracker.stale().collect();
         }
+        if self.barrier == Some(Barrier::Reading) && delivery.tracker.jobs().next().is_none() {
+            self.barrier = Some(Barrier::Passed);
+        }
         Ok(())
+    }
+
+    /// Takes the requests that the background reader of the signals topic has not seen yet.
+    async fn read_signals(&mut self, items: &mut Vec<SourceItem>) -> Result<(), ConnectorError> {
+        let (delivery, mut records) = (&mut self.engine.delivery, Vec::new());
+        let (topic, next) =
+            (signals_topic(&self.settings.prefix), delivery.tracker.header().next_signal);
+        self.store.read_back(&topic, next, &mut |record| records.push(record)).await?;
+        for record in records {
+            request::take(&mut delivery.tracker, &record);
+            delivery.checkpoint(items);
+        }
+        Ok(())
+    }
+
+    /// Begins a barrier; see [`SourceTask::request_barrier`](highwater_connector::SourceTask::request_barrier).
+    pub(crate) const fn request_barrier(&mut self) {
+        self.barrier = Some(Barrier::Requested);
+    }
+
+    pub(crate) fn has_passed_barrier(&self) -> bool {
+        self.barrier == Some(Barrier::Passed)
+    }
+
+    pub(crate) fn stale_tables(&self) -> &[StaleTable] {
+        &self.stale
     }
 
     fn apply_survey(
         &mut self,
         survey: &Survey,
+        passed: Lsn,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let delivery = &mut self.engine.delivery;
-        let comparison = delivery.tracker.compare(survey)?;
         let before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
         let families = delivery.tracker.families().clone();
         let outputs: HashSet<_> = survey.inventory.outputs().map(|it| &it.name).collect();
@@ -320,20 +377,37 @@ impl Stream {
         for (_, table) in names.filter(|(_, it)| !outputs.contains(&it.name)) {
             delivery.output.topics.release(&table.name.to_string());
         }
+        let mut revision = Revision::new(&survey.inventory, passed, true);
+        delivery.revise(&mut revision);
+        let mut comparison = delivery.tracker.compare(survey)?;
+        let omissions = std::mem::take(&mut comparison.omissions);
         for (name, notice) in delivery.tracker.apply(survey, comparison) {
             self.incremental.reset(&name);
-            self.notices.push_back(notice);
-            self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
+            self.engine.labels.clear();
+            delivery.note(notice);
+        }
+        let read: HashSet<_> = delivery.tracker.jobs().map(|(name, _)| name.clone()).collect();
+        delivery.introduce(&mut revision, |name| read.contains(name));
+        delivery.write_revision(&revision, items)?;
+        for (name, reason) in omissions.iter().filter(|(name, _)| read.contains(name)) {
+            delivery.report_omission(name, reason, passed, items)?;
+        }
+        let revised: Vec<u32> = revision.tables().collect();
+        // A chunk that was read before the survey would describe its table as it was.
+        for state in revised.iter().filter_map(|oid| delivery.tracker.table(*oid)) {
+            self.incremental.reread(&state.name);
         }
         let has_changes = delivery.tracker.has_changes();
         delivery.flush(items);
         // The set of tables decides how events are numbered, so a restart must find the same one.
         delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(before)
+            || !revised.is_empty()
             || *delivery.tracker.families() != families
             || delivery.tracker.jobs().next().is_some() && has_changes;
         if has_changes {
             self.engine.forget_attributions();
         }
+        revised.into_iter().for_each(|oid| self.engine.forget_version(oid));
         self.is_surveyed = true;
         Ok(())
     }
@@ -411,11 +485,14 @@ impl Stream {
 
     /// Returns the recent table changes and the stale tables, as sentences.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.notices
+        let Delivery { notices, repeats, described, .. } = &self.engine.delivery;
+        let stale = |it: &StaleTable| format!("{}; {}", it.reason, stale_notice(&it.table));
+        notices
             .iter()
-            .chain(&self.stale)
-            .chain(self.engine.delivery.repeats.iter().take(NOTICES))
+            .chain(repeats.iter().take(NOTICES))
+            .chain(described.warnings.values().flatten().take(NOTICES))
             .cloned()
+            .chain(self.stale.iter().take(NOTICES).map(stale))
             .chain(self.engine.delivery.output.topics.warnings().take(NOTICES))
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))
     }

@@ -5,12 +5,15 @@ mod publication;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use highwater_cdc::columns::ColumnRules;
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use sha2::{Digest as _, Sha256};
 
 use crate::name::TableName;
 use crate::offset::xid::Visibility;
 use crate::pgoutput::ReplicaIdentity;
-use crate::schema::lineage::Families;
+use crate::schema::lineage::{Families, Lineage, rule_names};
+use crate::schema::partition::Place;
 use crate::settings::filter::{Filter, LeftOut};
 pub(crate) use publication::{Member, Publication, Published};
 
@@ -29,6 +32,12 @@ pub(crate) struct Attribute {
     pub(crate) is_virtual: bool,
     /// The numbers of the columns that a stored generated column reads, from release 15 on.
     pub(crate) computed_from: Vec<i16>,
+    pub(crate) type_modifier: i32,
+    /// The type as SQL, such as `numeric(10,2)`.
+    pub(crate) type_name: String,
+    pub(crate) is_nullable: bool,
+    /// The OID of the type under its domains.
+    pub(crate) base_type: u32,
 }
 
 impl Attribute {
@@ -84,7 +93,11 @@ pub(crate) struct Table {
     pub(crate) hides_rows: bool,
     /// The partitioned table that it belongs to, and the transaction that attached it.
     pub(crate) parent: Option<(u32, u32)>,
-    /// The tables that it inherits from directly, if it is no partition.
+    /// The `FOR VALUES` clause of a partition.
+    pub(crate) bounds_clause: String,
+    /// The columns of a partitioned table's partition key. Empty if consumers cannot use its bounds.
+    pub(crate) partition_key: Vec<String>,
+    /// The tables that it inherits from directly, unless it is a partition.
     pub(crate) inherits: Vec<u32>,
     /// The transaction that put it into its schema.
     pub(crate) schema_version: u32,
@@ -106,6 +119,22 @@ pub(crate) struct TypeParts {
     pub(crate) labels: Vec<(u32, String)>,
     /// Its element, base and field types.
     pub(crate) inner: Vec<u32>,
+    pub(crate) is_composite: bool,
+    /// The transaction that added or last renamed each label of an enum.
+    pub(crate) label_versions: HashMap<String, u32>,
+    /// The transactions that changed its labels or fields after it was created.
+    pub(crate) altered_by: Vec<u32>,
+}
+
+/// The rows of a partition that has none from before it was attached.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum AttachedRows {
+    None,
+    /// Every row has a newer transaction id than the attachment. `first_writer` wrote the first row
+    /// of the table's file.
+    Newer {
+        first_writer: u32,
+    },
 }
 
 /// All tables of a database, and the publication.
@@ -185,6 +214,68 @@ impl Inventory {
     /// Returns the names of the partitioned tables above a table, nearest first.
     pub(crate) fn ancestors(&self, table: &Table) -> Vec<TableName> {
         self.lineage(table).skip(1).map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns the places of a partition within the tables above it, nearest first.
+    pub(crate) fn places(&self, table: &Table) -> Vec<Place> {
+        let place = |(child, parent): (&Table, &Table)| {
+            Place::new(parent.oid, &child.bounds_clause, parent.partition_key.clone())
+        };
+        self.lineage(table).zip(self.lineage(table).skip(1)).map(place).collect()
+    }
+
+    /// Returns the topmost partitioned table above a table, or the table itself.
+    pub(crate) fn root<'a>(&'a self, table: &'a Table) -> &'a Table {
+        self.lineage(table).last().unwrap_or(table)
+    }
+
+    /// Returns the number that a table's column has in the root of its partition tree.
+    pub(crate) fn number_in_root(&self, table: &Table, column: &Attribute) -> i16 {
+        let namesake = |root: &Table| {
+            root.columns.iter().find(|other| other.name == column.name).map(|other| other.number)
+        };
+        table.parent.and_then(|_| namesake(self.root(table))).unwrap_or(column.number)
+    }
+
+    /// Returns the tables whose column rules apply to a table, without its former parents.
+    pub(crate) fn rule_lineage(&self, table: &Table) -> Lineage {
+        let is_below = |other: &&Table| self.lineage(other).skip(1).any(|up| up.oid == table.oid);
+        let partitions = table.partitioned.then(|| self.tables.values().filter(is_below));
+        Lineage {
+            oids: self.lineage(table).map(|level| level.oid).collect(),
+            ancestors: self.ancestors(table),
+            inherited: self.inherited(table).iter().map(|up| (up.oid, up.name.clone())).collect(),
+            related: partitions.into_iter().flatten().map(|below| below.name.clone()).collect(),
+        }
+    }
+
+    /// Forgets each partition key that has a hidden column, because bounds show its values (rule R10).
+    pub(crate) fn conceal_partition_keys(&mut self, rules: &ColumnRules) {
+        let is_concealed = |table: &&Table| {
+            let names = rule_names(&table.name, &self.ancestors(table));
+            table.partition_key.iter().any(|name| {
+                let mut column = ColumnSchema::new(name, LogicalType::Text, true);
+                rules.apply_any(&names, &[], &mut column, None);
+                column.is_excluded || column.mask.is_some()
+            })
+        };
+        let keyed = self.tables.values().filter(|table| !table.partition_key.is_empty());
+        let concealed: HashSet<u32> = keyed.filter(is_concealed).map(|table| table.oid).collect();
+        for table in self.tables.values_mut().filter(|table| concealed.contains(&table.oid)) {
+            table.partition_key.clear();
+        }
+    }
+
+    /// Returns the transactions that altered a composite type within a type, or a type within it.
+    pub(crate) fn composite_changes(&self, type_oid: u32) -> Vec<u32> {
+        let (mut changes, mut open) = (Vec::new(), vec![(type_oid, false)]);
+        while let Some((oid, is_field)) = open.pop() {
+            let Some(parts) = self.types.get(&oid) else { continue };
+            let is_field = is_field || parts.is_composite;
+            changes.extend(parts.altered_by.iter().filter(|_| is_field));
+            open.extend(parts.inner.iter().map(|inner| (*inner, is_field)));
+        }
+        changes
     }
 
     /// Returns the tables that a table inherits from, directly or not.
@@ -281,6 +372,8 @@ impl Table {
             is_owned: true,
             hides_rows: false,
             parent: None,
+            bounds_clause: String::new(),
+            partition_key: Vec::new(),
             inherits: Vec::new(),
             schema_version: 1,
             storage: Storage { file: oid, ..Storage::default() },

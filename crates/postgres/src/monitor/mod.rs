@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
 use crate::preflight;
+use crate::preflight::plan::{Plan, plan};
 use crate::settings::Settings;
 use crate::snapshot::Background;
 use crate::tracking::compare::{Files, Survey};
@@ -45,6 +46,8 @@ struct Shared {
     survey: Option<Box<Survey>>,
     /// Whether another read of the catalog (a survey) was requested after the last one began.
     is_outdated: bool,
+    /// The number of barriers that were requested.
+    barriers: u64,
 }
 
 impl Shared {
@@ -119,6 +122,16 @@ impl Watch {
         self.wake.notify_one();
     }
 
+    /// Requests a survey for a barrier. Returns the [`Survey::barriers`] of the surveys that begin
+    /// from now on.
+    pub(crate) fn request_barrier(&self) -> u64 {
+        let mut shared = self.shared.lock();
+        shared.barriers += 1;
+        shared.is_outdated = true;
+        self.wake.notify_one();
+        shared.barriers
+    }
+
     /// Takes the newest result of reading the tables from the catalog, if there is one.
     pub(crate) fn survey(&self) -> Option<Box<Survey>> {
         self.shared.lock().survey.take()
@@ -161,13 +174,13 @@ impl Watch {
 async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), ConnectorError> {
     let catalog = Catalog::connect(&settings.login).await?;
     let holding = catalog.holding(&settings.slot).await?;
-    let files = {
+    let (files, barriers) = {
         let mut shared = shared.lock();
         let is_above = holding.as_ref().is_some_and(|holding| holding.presses(settings.wal_warn));
         shared.above = is_above.then(|| shared.above.unwrap_or_else(Instant::now));
         shared.holding = holding;
         shared.is_outdated &= shared.files.is_none();
-        shared.files.clone()
+        (shared.files.clone(), shared.barriers)
     };
     // During the first snapshot, and while the last survey waits for the stream, the slot is enough.
     let Some(files) = files else { return Ok(()) };
@@ -183,7 +196,9 @@ async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), Connec
     }
     let mut findings = preflight::server_warnings(settings, &catalog.capacity().await?);
     findings.extend(preflight::warnings(settings, &found.0));
+    let has_unpublished = matches!(plan(settings, &found.0, false), Ok(Plan::Add(_)));
     let survey = survey::survey(&catalog, found, &files).await?;
+    let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();
     shared.warn(findings);
     (shared.files, shared.survey) = (None, Some(Box::new(survey)));

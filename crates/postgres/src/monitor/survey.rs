@@ -1,6 +1,6 @@
 //! Widens the publication, and takes the survey that the stored table state is compared with.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError};
 
@@ -9,8 +9,9 @@ use crate::catalog::server::QueryPoint;
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::preflight::plan::{self, Plan};
+use crate::schema::partition::Place;
 use crate::settings::Settings;
-use crate::tracking::compare::{Files, Survey};
+use crate::tracking::compare::{Files, KnownFile, Survey};
 
 /// Runs a plan's statements.
 ///
@@ -89,7 +90,7 @@ pub(crate) async fn widen(
     Ok((inventory, point))
 }
 
-/// Returns the captured tables that are new or have a new file, and are empty.
+/// Returns the captured tables that are empty, among those that are new or have a new file or parent.
 ///
 /// # Errors
 /// When the server cannot be queried.
@@ -99,7 +100,9 @@ pub(crate) async fn empty_tables(
     files: &Files,
 ) -> Result<HashSet<u32>, ConnectorError> {
     let is_new = |table: &&Table| {
-        !table.partitioned && files.by_table.get(&table.oid) != Some(&table.storage.file)
+        let now =
+            KnownFile { file: table.storage.file, attached_by: table.parent.map(|(_, xid)| xid) };
+        !table.partitioned && files.by_table.get(&table.oid) != Some(&now)
     };
     let oids: Vec<u32> = inventory.captured().filter(is_new).map(|table| table.oid).collect();
     Ok(catalog.empty_tables(&oids).await?.into_iter().collect())
@@ -118,16 +121,32 @@ pub(crate) async fn survey(
     files: &Files,
 ) -> Result<Survey, ConnectorError> {
     let empty = empty_tables(catalog, &inventory, files).await?;
-    let mut preserved = HashSet::new();
+    let (mut preserved, mut attached) = (HashSet::new(), HashMap::new());
     for table in inventory.captured().filter(|it| it.is_logged && !empty.contains(&it.oid)) {
         let has_new_file = files
             .by_table
             .get(&table.oid)
-            .is_some_and(|file| ![0, table.storage.file].contains(file));
+            .is_some_and(|known| ![0, table.storage.file].contains(&known.file));
         if has_new_file && catalog.has_older_row(&table.name, files.horizon.xmin).await? {
             preserved.insert(table.oid);
         }
+        let is_new = files.by_table.get(&table.oid).is_none_or(|known| known.file == 0);
+        if is_new && table.parent.is_some() && !table.partitioned && !table.creation.is_in_place {
+            // Through a parent, only bounds keep the probe from scanning the other partitions.
+            let has_bounds = inventory.places(table).iter().all(Place::is_selectable);
+            let mut levels = inventory.lineage(table).take(if has_bounds { usize::MAX } else { 1 });
+            let Some(readable) = levels.find(|it| it.readable && !it.hides_rows) else { continue };
+            let rows = catalog.rows_since_attachment(table, readable).await?;
+            attached.extend(rows.map(|rows| (table.oid, rows)));
+        }
     }
     catalog.settle(&mut point).await?;
-    Ok(Survey { inventory, barrier: point.barrier, preserved, empty })
+    Ok(Survey {
+        inventory,
+        barrier: point.barrier,
+        preserved,
+        empty,
+        attached,
+        ..Survey::default()
+    })
 }

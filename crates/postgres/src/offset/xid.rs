@@ -52,6 +52,13 @@ impl Visibility {
         self.replayed.map_or_else(|| self.has_ended(commit.xid), |replayed| commit.lsn < replayed)
     }
 
+    /// Returns true if the snapshot contains every commit that `other` contains.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        self.replayed >= other.replayed
+            && !precedes(self.horizon.xmax, other.horizon.xmax)
+            && self.running.iter().all(|xid| !other.has_ended(*xid))
+    }
+
     /// Returns true if a top-level transaction of a primary had ended.
     pub(crate) fn has_ended(&self, xid: u32) -> bool {
         precedes(xid, self.horizon.xmax) && !self.running.contains(&xid)

@@ -1,24 +1,25 @@
 //! Writes the records of snapshots and of the table state, between transactions.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::debezium::side::Notification;
 use highwater_cdc::decode::TABLE_HEADER;
-use highwater_cdc::schema::ObservedColumns;
 use highwater_cdc::{Op, Origin, SnapshotMark};
-use highwater_connector::{Column, ConnectorError, SourceItem, SourceRecord};
+use highwater_connector::{ConnectorError, SourceItem, SourceRecord};
 
+use super::describe::Described;
 use super::row::{Image, RowError};
 use super::{Event, Output};
-use crate::name::TableName;
 use crate::offset::Reached;
 use crate::offset::lsn::Lsn;
 use crate::pgoutput::Tuple;
-use crate::schema::ddl;
-use crate::schema::table_schema::{Table, TableFacts};
+use crate::schema::table_schema::Table;
 use crate::tracking::Tracker;
+
+/// The number of recent table changes that the status shows.
+pub(crate) const NOTICES: usize = 10;
 
 /// The position and time that the records of a snapshot carry.
 #[derive(Clone, Debug)]
@@ -33,6 +34,11 @@ pub(crate) struct Stamp {
 impl Stamp {
     pub(crate) fn new(lsn: Lsn, time_us: i64, mark: SnapshotMark) -> Self {
         Self { lsn, position: lsn.sortable(), time_us, mark, xid: None }
+    }
+
+    /// Returns the position of a description that applies from the next commit on.
+    pub(crate) fn just_before(&self) -> String {
+        Lsn(self.lsn.0.saturating_sub(1)).sortable()
     }
 }
 
@@ -53,6 +59,11 @@ pub(crate) struct Delivery {
     pub(super) notifications: Vec<Notification>,
     /// Warnings about the snapshots of this run that repeated the rows of a table without a key.
     pub(crate) repeats: BTreeSet<String>,
+    /// The recent table changes, as sentences.
+    pub(crate) notices: VecDeque<String>,
+    pub(crate) described: Described,
+    /// The position and event index below which an earlier run has written all events to the trail.
+    pub(crate) trail_end: Option<(String, u64)>,
     /// Reused space for the record of one row.
     parts: Vec<SourceRecord>,
 }
@@ -70,6 +81,9 @@ impl Delivery {
             must_store: false,
             notifications,
             repeats,
+            notices: VecDeque::new(),
+            described: Described::default(),
+            trail_end: None,
             parts,
         }
     }
@@ -93,51 +107,10 @@ impl Delivery {
         self.must_store = true;
     }
 
-    /// Returns the version of a table that has these columns. Appends a table description record if
-    /// the version is new.
-    ///
-    /// While streaming, `renames` gives the new names of columns. A new version then precedes the
-    /// next transaction, and on a trail a DDL record announces it.
-    pub(crate) fn describe(
-        &mut self,
-        name: &TableName,
-        (columns, facts): (&[Column], &TableFacts),
-        stamp: &Stamp,
-        renames: Option<&HashMap<String, String>>,
-        items: &mut Vec<SourceItem>,
-    ) -> Result<Table, ConnectorError> {
-        let observed = ObservedColumns {
-            columns: columns.to_vec(),
-            keys_certain: true,
-            nulls_certain: true,
-            identity: highwater_connector::TableIdentity::default(),
-        };
-        let before_next = Lsn(stamp.lsn.0.saturating_sub(1)).sortable();
-        let at =
-            if renames.is_some() { (&*before_next, self.index) } else { (&*stamp.position, 0) };
-        let facts = &TableFacts {
-            lineage: self.tracker.with_former_parents(&facts.lineage),
-            ..facts.clone()
-        };
-        let resolved = self.output.resolve(name, observed, facts, at);
-        let table = self.output.table(name.clone(), &resolved.description, None, facts)?;
-        if !resolved.fresh {
-            return Ok(table);
-        }
-        // The DDL record goes first. After a crash it is then repeated, not lost.
-        if let Some((before, renames)) = resolved.before.zip(renames) {
-            let is_renamed = |old: &str, new: &str| renames.get(old).is_some_and(|it| it == new);
-            let statement = &ddl::inferred(name, &before, &resolved.description, is_renamed);
-            self.mark(
-                &table,
-                Op::Ddl { statement, is_inferred: true, change: None },
-                stamp,
-                items,
-            )?;
-        }
-        let position = self.tracker.position(self.at);
-        items.push(SourceItem::Record(self.output.description(&resolved.description, position)));
-        Ok(table)
+    /// Adds a sentence about a table change to those that the status shows.
+    pub(crate) fn note(&mut self, notice: String) {
+        self.notices.push_back(notice);
+        self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
     }
 
     /// Writes `SNAPSHOT_BEGIN` on a trail.
@@ -208,7 +181,7 @@ impl Delivery {
         Ok(())
     }
 
-    /// Writes a snapshot mark or a DDL record on a trail. Per-table topics get none, because their
+    /// Writes a snapshot mark on a trail. Per-table topics get none, because their
     /// consumers do not expect them.
     fn mark(
         &mut self,

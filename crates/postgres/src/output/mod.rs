@@ -1,15 +1,18 @@
 //! Passes snapshot rows and streamed changes to the change model, which builds the records. No I/O.
 
 pub(crate) mod delivery;
+pub(crate) mod describe;
+pub(crate) mod revise;
 pub(crate) mod row;
 mod side;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::encode::{Encoder as _, Format, ValueModes, json_type};
+use highwater_cdc::columns::ColumnRules;
+use highwater_cdc::encode::{Encoder as _, Format, ValueModes};
 use highwater_cdc::route::{RecordFactory, Route, TopicRegistry, TopicRule, description_record};
-use highwater_cdc::schema::{ObservedColumns, Resolved, SchemaHistory, TableSchema};
+use highwater_cdc::schema::{SchemaHistory, TableSchema};
 use highwater_cdc::settings::raise_record_limit;
 use highwater_cdc::skip::RowId;
 pub(crate) use highwater_cdc::task::now_us;
@@ -20,11 +23,10 @@ use highwater_connector::{
     SourceRecord, TableDescription, Type, schema_topic,
 };
 
-use crate::error::code;
+use crate::error::{code, unreadable};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
-use crate::pgoutput::Relation;
-use crate::schema::table_schema::{Table, TableFacts};
+use crate::schema::table_schema::{Definition, Table, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
 use row::{Image, RowError};
 
@@ -136,25 +138,6 @@ impl Output {
         self.records.route.is_per_table()
     }
 
-    /// Returns the description of a table that has these columns at this position and event index.
-    pub(crate) fn resolve(
-        &mut self,
-        name: &TableName,
-        mut observed: ObservedColumns,
-        facts: &TableFacts,
-        at: (&str, u64),
-    ) -> Resolved {
-        for column in &mut observed.columns {
-            if let (Some(modes), Some(known)) = (&self.modes, facts.columns.get(&column.name)) {
-                column.json_type = json_type(&known.logical_type(), Some(modes)).to_owned();
-                column.key = facts.key.contains(&column.name);
-                observed.keys_certain = false;
-            }
-            column.key &= !facts.lacks_key;
-        }
-        self.history.resolve(&name.to_string(), observed, at)
-    }
-
     /// Returns the record that stores a table description.
     pub(crate) fn description(
         &self,
@@ -200,16 +183,27 @@ impl Output {
     ///
     /// # Errors
     /// When the table cannot have its topic, or its key has no Debezium form.
-    pub(crate) fn table(
+    pub(crate) fn table(&mut self, definition: Definition<'_>) -> Result<Table, ConnectorError> {
+        let topic = self.topic(definition.name)?;
+        Table::new(definition, &self.settings, &self.database, topic)
+    }
+
+    /// Prepares a version of a table for records without rows.
+    ///
+    /// # Errors
+    /// When the table cannot have its topic.
+    pub(crate) fn bare_table(
         &mut self,
-        name: TableName,
         description: &TableDescription,
-        relation: Option<&Relation>,
-        facts: &TableFacts,
     ) -> Result<Table, ConnectorError> {
-        let topic = self.topic(&name)?;
-        let names = (&*self.database, name, topic);
-        Table::new(names, description, relation, (&self.settings, facts))
+        let name = description.table.parse().map_err(|error| unreadable(format!("{error}")))?;
+        self.table(Definition {
+            name: &name,
+            description: &TableDescription { version: description.version, ..Default::default() },
+            relation: None,
+            facts: &TableFacts::default(),
+            rules: &ColumnRules::default(),
+        })
     }
 
     /// Appends the records of a change at `lsn` to `out`; see [`RecordFactory::records`]. A row that

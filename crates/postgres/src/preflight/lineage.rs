@@ -6,7 +6,7 @@ use highwater_cdc::filter::work_table_notice;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 
 use crate::error::code;
-use crate::inventory::{Attribute, Inventory, Table};
+use crate::inventory::{Inventory, Table};
 use crate::name::{TableName, list};
 use crate::settings::Settings;
 use crate::settings::filter::{Filter, LeftOut};
@@ -134,44 +134,6 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
             (explain(root, &list(it.excluded)), format!("exclude {root} too, or remove the item"));
         Finding::new(Severity::Warning, code::TABLE, what, "the rows are delivered", remedy)
     }));
-    findings
-}
-
-/// Reports published generated columns that are computed from an excluded or masked column. One
-/// table's key makes the publication include the generated columns of all tables.
-pub(super) fn derived_columns(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
-    let rules = &settings.options.columns;
-    let is_restricted = |table: &Table, column: &Attribute| {
-        let parents = inventory.parents(table).map(|it| &it.name);
-        let mut names =
-            parents.chain(inventory.families.parents_of(table.oid)).chain([&table.name]);
-        names.any(|name| rules.restricts(&name.plain(), [column.name.as_str()].into_iter()))
-    };
-    let finding = |table: &Table, column: &Attribute| {
-        let mut sources =
-            table.columns.iter().filter(|it| column.computed_from.contains(&it.number));
-        let source = sources.find(|it| is_restricted(table, it))?;
-        (!is_restricted(table, column)).then(|| {
-            Finding::new(
-                Severity::Warning,
-                code::CONFIG,
-                format!(
-                    "the generated column {} of {} is delivered, and is computed from the excluded or \
-                     masked column {}",
-                    column.name, table.name, source.name
-                ),
-                "its values may reveal the hidden ones",
-                format!("exclude or mask {}.{} too, if it is secret", table.name.plain(), column.name),
-            )
-        })
-    };
-    let mut findings = Vec::new();
-    for table in inventory.outputs() {
-        let generated = table.columns.iter().filter(|it| it.is_stored_generated);
-        let published = generated.filter(|it| inventory.publishes(table, it));
-        findings.extend(published.filter_map(|column| finding(table, column)));
-    }
-    findings.truncate(10);
     findings
 }
 

@@ -202,7 +202,6 @@ pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
         findings.extend(keys::problems(settings, inventory));
     }
     findings.extend(lineage::warnings(settings, inventory));
-    findings.extend(lineage::derived_columns(settings, inventory));
     findings.extend(keys::deferrable(inventory));
     findings.extend(keys::unpublished_key(settings, inventory));
     findings.extend(keys::unpublished_choice(settings, inventory));

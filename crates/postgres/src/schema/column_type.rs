@@ -159,3 +159,9 @@ pub(crate) fn domain_json_type(schema: &str, name: &str) -> &'static str {
 pub(crate) fn type_id(oid: u32, modifier: i32) -> String {
     format!("{oid}:{modifier}")
 }
+
+/// Returns true if a change between two types keeps the text of all values, as it does between
+/// `text` and `varchar`.
+pub(crate) const fn has_same_text(from: u32, to: u32) -> bool {
+    from == to || matches!((from, to), (25 | 1043, 25 | 1043))
+}

@@ -6,6 +6,7 @@ use highwater_cdc::schema::ObservedColumns;
 use highwater_connector::Column;
 
 use super::column_type::{json_type, type_id};
+use super::labels::EnumType;
 use super::table_schema::TableFacts;
 use crate::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
 
@@ -17,7 +18,14 @@ pub(crate) struct RelationFacts {
     /// The OID of the table that this one rebuilds, if this one is named like the work table of an
     /// online rebuild tool and that table exists.
     pub(crate) rebuilt_table: Option<u32>,
-    pub(crate) column_numbers: HashMap<String, i16>,
+    /// Whether the transaction of the change ran DDL on the table that the catalog does not show yet.
+    pub(crate) is_being_altered: bool,
+    /// The transaction that created the table.
+    pub(crate) created_by: u32,
+    /// The transaction that attached the table, if it is a partition.
+    pub(crate) attached_by: Option<u32>,
+    /// The enums in its columns' types, by the OID of the column's type.
+    pub(crate) enums: HashMap<u32, EnumType>,
     /// The oldest of the transactions that last changed each column. Set only if every column has
     /// changed since the table was created, as happens when a partition is detached.
     pub(crate) all_columns_changed_by: Option<u32>,
@@ -38,7 +46,8 @@ pub(crate) const fn flags_key(relation: &Relation) -> bool {
 /// Returns true if the stream leaves out a generated column of the table's key.
 pub(crate) fn lacks_generated_key(relation: &Relation, facts: &RelationFacts) -> bool {
     let is_left_out = |name: &String| {
-        facts.table.generated.contains(name) && relation.columns.iter().all(|it| it.name != *name)
+        facts.table.generated().any(|it| it == name)
+            && relation.columns.iter().all(|it| it.name != *name)
     };
     // Other flags belong to an earlier key.
     let is_current = !flags_key(relation)
@@ -63,19 +72,18 @@ pub(crate) fn observed(
         };
         let type_name = facts.type_names.get(&(type_oid, type_modifier)).cloned();
         Column {
+            id: None,
             name: column.name.clone(),
             source_type: type_name.unwrap_or_else(|| format!("type {type_oid}")),
             json_type: domains.get(&type_oid).copied().unwrap_or(json_type(type_oid)).to_owned(),
             nullable: !is_key,
             key: is_key,
             type_id: type_id(type_oid, type_modifier),
-            id: None,
         }
     };
     ObservedColumns {
         columns: relation.columns.iter().map(column).collect(),
         keys_certain: flags_key(relation) || key.is_some(),
-        nulls_certain: false,
-        identity: highwater_connector::TableIdentity::default(),
+        ..ObservedColumns::default()
     }
 }

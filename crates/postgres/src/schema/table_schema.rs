@@ -9,6 +9,8 @@ use highwater_connector::{Column, ConnectorError, ErrorKind, TableDescription};
 
 use super::column_default::default_text;
 use super::column_type::{ColumnFacts, MONEY, source_text_type};
+use super::labels::EnumType;
+use super::partition::Place;
 use crate::error::code;
 use crate::name::TableName;
 use crate::pgoutput::{Relation, ReplicaIdentity};
@@ -25,9 +27,55 @@ pub(crate) struct TableFacts {
     pub(crate) key: Vec<String>,
     /// Whether a column of the key is not published. Part of a key does not identify a row.
     pub(crate) lacks_key: bool,
-    /// The names of the generated columns, published or not.
-    pub(crate) generated: Vec<String>,
+    /// All columns that the table ever had, in the order of their numbers.
+    pub(crate) attributes: Vec<CatalogColumn>,
+    /// The numbers of the dropped columns of its root.
+    pub(crate) dropped: Vec<i16>,
+    /// Its places within the partitioned tables above it, nearest first.
+    pub(crate) places: Vec<Place>,
     pub(crate) lineage: Lineage,
+}
+
+/// A present or dropped column in `pg_attribute`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct CatalogColumn {
+    pub(crate) number: i16,
+    /// The number of the same column in the root of the table's partition tree, if it is known.
+    pub(crate) root_number: Option<i16>,
+    pub(crate) name: String,
+    pub(crate) is_dropped: bool,
+    /// The transaction that last changed the column's definition.
+    pub(crate) version: u32,
+    /// Whether the column is unchanged since the table was created.
+    pub(crate) is_original: bool,
+    pub(crate) is_generated: bool,
+    /// The numbers of the columns that a stored generated column reads.
+    pub(crate) computed_from: Vec<i16>,
+}
+
+impl TableFacts {
+    /// Returns the OID of the topmost partitioned table above the table `oid`, or `oid` itself.
+    pub(crate) fn root(&self, oid: u32) -> u32 {
+        self.places.last().map_or(oid, |place| place.parent)
+    }
+
+    /// Returns the names of the generated columns, published or not.
+    pub(crate) fn generated(&self) -> impl Iterator<Item = &str> + Clone {
+        let generated = self.attributes.iter().filter(|it| it.is_generated && !it.is_dropped);
+        generated.map(|column| column.name.as_str())
+    }
+
+    /// Pairs the table's columns with those of its root. A dropped column has lost its name, so it
+    /// is paired only if both tables number all their columns alike.
+    pub(crate) fn number_in_root(&mut self, root: &[CatalogColumn]) {
+        let is_alike = self.attributes.iter().map(|it| &it.name).eq(root.iter().map(|it| &it.name));
+        for column in &mut self.attributes {
+            let namesake = || root.iter().find(|it| !it.is_dropped && it.name == column.name);
+            column.root_number =
+                if is_alike { Some(column.number) } else { namesake().map(|it| it.number) };
+        }
+        self.dropped = root.iter().filter(|it| it.is_dropped).map(|it| it.number).collect();
+    }
 }
 
 /// One version of a captured table.
@@ -44,24 +92,39 @@ pub(crate) struct Table {
     pub(crate) has_narrow_partition: bool,
     /// The indexes and scales of `money` columns whose text is in the database's own locale.
     pub(crate) local_money: Vec<(usize, i32)>,
+    /// The indexes and types of the delivered columns whose values are enum labels.
+    pub(crate) enums: Vec<(usize, EnumType)>,
     /// The indexes of the columns that the catalog currently declares `NOT NULL`.
     required: Vec<usize>,
     /// The schema without required columns, for rows from before a `SET NOT NULL`.
     relaxed: OnceLock<TableSchema>,
 }
 
+/// Everything that a [`Table`] is built from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Definition<'a> {
+    pub(crate) name: &'a TableName,
+    pub(crate) description: &'a TableDescription,
+    /// The stream's message about the table. Snapshots have none.
+    pub(crate) relation: Option<&'a Relation>,
+    pub(crate) facts: &'a TableFacts,
+    /// The column rules for this version of the table.
+    pub(crate) rules: &'a ColumnRules,
+}
+
 impl Table {
-    /// Builds a table. Snapshots have no `relation`.
+    /// Builds a table.
     ///
     /// # Errors
     /// When a key column is hidden, or its type has no Debezium form.
     pub(crate) fn new(
-        (database, name, topic): (&str, TableName, Arc<str>),
-        description: &TableDescription,
-        relation: Option<&Relation>,
-        (settings, facts): (&Settings, &TableFacts),
+        definition: Definition<'_>,
+        settings: &Settings,
+        database: &str,
+        topic: Arc<str>,
     ) -> Result<Self, ConnectorError> {
-        let (modes, rules) = (settings.modes.as_ref(), &settings.options.columns);
+        let Definition { name, description, relation, facts, rules } = definition;
+        let (name, modes) = (name.clone(), settings.modes.as_ref());
         let names = rule_names(&name, &facts.lineage.ancestors);
         let related = restricting(rules, &facts.lineage, &description.columns);
         let column = |described: &Column| {
@@ -112,8 +175,20 @@ impl Table {
             row_key,
             identity,
             has_narrow_partition: false,
+            enums: Vec::new(),
             relaxed: OnceLock::new(),
         })
+    }
+
+    /// Returns the columns of a relation that have one of these `enums` and show their values.
+    pub(crate) fn enum_columns(
+        &self,
+        relation: &Relation,
+        enums: &HashMap<u32, EnumType>,
+    ) -> Vec<(usize, EnumType)> {
+        let columns = relation.columns.iter().zip(self.schema.columns()).enumerate();
+        let shown = columns.filter(|(_, (_, column))| !column.is_excluded && column.mask.is_none());
+        shown.filter_map(|(index, (sent, _))| Some((index, *enums.get(&sent.type_oid)?))).collect()
     }
 
     /// Returns a schema that a change fits, given which of its columns hold a NULL.
@@ -132,7 +207,11 @@ impl Table {
 }
 
 /// Returns the inherited and related tables that have a rule for one of these columns.
-fn restricting(rules: &ColumnRules, lineage: &Lineage, columns: &[Column]) -> Vec<String> {
+pub(crate) fn restricting(
+    rules: &ColumnRules,
+    lineage: &Lineage,
+    columns: &[Column],
+) -> Vec<String> {
     let names = lineage.inherited.values().chain(&lineage.related).map(TableName::plain);
     names.filter(|name| rules.restricts(name, columns.iter().map(|it| it.name.as_str()))).collect()
 }
@@ -146,8 +225,7 @@ fn chosen_key(
     facts: &TableFacts,
 ) -> Option<Vec<usize>> {
     let published = || columns.iter().map(|it| it.name.as_str());
-    let generated = facts.generated.iter().map(String::as_str);
-    let left_out = generated.filter(|name| !published().any(|it| it == *name));
+    let left_out = facts.generated().filter(|name| !published().any(|it| it == *name));
     let key = names.iter().find_map(|name| rules.key(name, published().chain(left_out.clone())))?;
     key.iter().all(|at| *at < columns.len()).then_some(key)
 }

@@ -89,14 +89,6 @@ const IGNORED: &[Ignored] = &[
 /// The restricted and the ignored keys that only PostgreSQL has, for the manual.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
-/// Returns Debezium's keys that are accepted only at some values, or without effect.
-pub(super) fn unimplemented() -> Vec<ConfigKey> {
-    common::unimplemented(
-        &[RESTRICTED, common::RESTRICTED].concat(),
-        &[IGNORED, common::IGNORED].concat(),
-    )
-}
-
 /// Returns Debezium's implemented keys for types and messages.
 pub(super) fn implemented() -> Vec<ConfigKey> {
     use Importance::Low;

@@ -12,12 +12,9 @@ pub(crate) fn definition() -> ConfigDef {
     keys.extend(capture_keys());
     keys.extend(snapshot_keys());
     keys.extend(running_keys());
-    keys.push(highwater_cdc::skip::KEY);
-    keys.extend(highwater_cdc::settings::topic_keys());
-    keys.extend(highwater_cdc::debezium::keys::common());
     keys.extend(debezium::implemented());
-    keys.extend(debezium::unimplemented());
-    ConfigDef::new(keys)
+    let (restricted, ignored) = debezium::UNIMPLEMENTED_KEYS;
+    highwater_cdc::source::keys::definition(keys, restricted, ignored)
 }
 
 fn login_keys() -> Vec<ConfigKey> {

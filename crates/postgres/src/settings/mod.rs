@@ -111,6 +111,8 @@ pub(crate) struct Settings {
     /// Rows in one chunk.
     pub(crate) chunk_rows: usize,
     pub(crate) change_handling: ChangeHandling,
+    /// Whether consumers apply renames and removed partitions from `ddl` records.
+    pub(crate) follows_ids: bool,
     pub(crate) skipped: Skipped,
     /// Whether the slot is synchronized to standbys.
     pub(crate) failover: bool,
@@ -182,6 +184,8 @@ impl Settings {
                 }
                 _ => ChangeHandling::Warn,
             },
+            follows_ids: config.text(highwater_cdc::schema::FOLLOW_IDS_KEY) == "true"
+                && !is_per_table(config),
             skipped: Skipped::of(config),
             failover: config.flag("slot.failover"),
             spill_limit: config.int("transaction.spill.max.bytes").unsigned_abs(),

@@ -41,6 +41,8 @@ pub(crate) struct Exported {
     pub(crate) time_us: i64,
     /// Whether an earlier run may have written snapshot rows that no stored offset covers.
     pub(crate) is_resumed: bool,
+    /// Whether its slot replaces one that could not be resumed.
+    pub(crate) has_lost_changes: bool,
 }
 
 /// Reads all tables that are waiting for their first snapshot.
@@ -48,6 +50,7 @@ pub(crate) struct FirstReader {
     stamp: Stamp,
     point: Lsn,
     is_resumed: bool,
+    has_lost_changes: bool,
     pieces: Pieces,
     _planner: Background<()>,
     /// The estimated rows of the tables that are not finished, in order.
@@ -78,6 +81,11 @@ pub(crate) fn pending(tracker: &Tracker) -> Vec<TableName> {
     all.filter(|(_, it)| it.first.as_ref().is_some_and(|first| !first.is_done()))
         .map(|(name, _)| name.clone())
         .collect()
+}
+
+/// Returns the reason for the snapshot of a table after the slot was replaced.
+pub(crate) fn lost_with_slot(name: &TableName) -> String {
+    format!("changes of {name} were lost with the previous slot")
 }
 
 /// Decides where each pending table continues. `inventory` must be as of the exported snapshot.
@@ -150,6 +158,7 @@ impl FirstReader {
             stamp,
             point: exported.point,
             is_resumed: exported.is_resumed,
+            has_lost_changes: exported.has_lost_changes,
             pieces,
             _planner: planner,
             waiting,
@@ -205,7 +214,7 @@ impl FirstReader {
                 }
                 (Piece::Chunk { .. }, None) => return Err(ended()),
                 (Piece::Table { target, layout, is_resumed }, _) => {
-                    self.begin(&target.name, layout, is_resumed, (delivery, store), items).await?;
+                    self.begin(&target, layout, is_resumed, (delivery, store), items).await?;
                 }
             }
         }
@@ -243,14 +252,17 @@ impl FirstReader {
 
     async fn begin(
         &mut self,
-        name: &TableName,
+        target: &Target,
         layout: Arc<Layout>,
         is_resumed: bool,
         (delivery, store): (&mut Delivery, &dyn TaskStore),
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let table =
-            delivery.describe(name, (&layout.columns, &layout.facts), &self.stamp, None, items)?;
+        let name = &target.name;
+        if self.has_lost_changes && !is_resumed {
+            delivery.report_omission(name, &lost_with_slot(name), self.point, items)?;
+        }
+        let table = delivery.describe(target, &layout, &self.stamp, !is_resumed, items)?;
         if self.is_resumed && delivery.output.is_per_table() {
             let first = delivery.tracker.snapshots(name).and_then(|it| it.first.as_ref());
             let from = first.map_or(0, |first| first.index);

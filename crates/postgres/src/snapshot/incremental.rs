@@ -4,7 +4,6 @@
 //! writes `SNAPSHOT_BEGIN`, each further one a chunk, and the last `SNAPSHOT_END`. A table without a
 //! sorted key is one step, during which the stream waits.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,9 +26,10 @@ use crate::monitor::retained_wal::grouped;
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::output::delivery::{Delivery, Stamp};
+use crate::output::describe::Moment;
 use crate::output::now_us;
 use crate::output::row::Image;
-use crate::schema::table_schema::{Table, TableFacts};
+use crate::schema::table_schema::Table;
 use crate::settings::Settings;
 use crate::tracking::Tracker;
 use crate::tracking::state::{Ending, Job, Scope};
@@ -151,6 +151,16 @@ impl Incremental {
     /// Abandons the current step if it is for a table that changed.
     pub(crate) fn reset(&mut self, name: &TableName) {
         self.active.take_if(|active| active.name == *name);
+    }
+
+    /// Discards a chunk of a table that is being read or waits, so that it is read again.
+    pub(crate) fn reread(&mut self, name: &TableName) {
+        let is_pending =
+            |active: &&mut Active| matches!(active.step, Step::Reading(_) | Step::Due(_));
+        if let Some(active) = self.active.as_mut().filter(|it| it.name == *name).filter(is_pending)
+        {
+            active.step = Step::Pausing(Instant::now());
+        }
     }
 
     /// Advances the current job as far as is possible without waiting.
@@ -324,7 +334,8 @@ impl Incremental {
             return Ok(Step::Due(chunk));
         }
         active.previous = Some(chunk.point.clone());
-        active.obstacle = obstacle(active, &chunk, turn.changes);
+        active.obstacle =
+            obstacle(active, &chunk, turn.changes).or_else(|| outdated(&chunk, turn.delivery));
         if active.obstacle.is_some() {
             return Ok(Step::Pausing(Instant::now() + RETRY_PAUSE));
         }
@@ -343,7 +354,8 @@ impl Incremental {
             turn.delivery.tracker.change_job(&active.name, |job| job.is_repeat = is_repeat);
             active.identity.is_repeat = is_repeat;
         }
-        let table = describe(&chunk, &stamp, turn)?;
+        let replaces = active.identity.scope.replaces() && active.identity.begun.is_none();
+        let table = describe(&chunk, &stamp, replaces, turn)?;
         match chunk.query.rows {
             Rows::Probe => begin(active, &table, &stamp, turn)?,
             Rows::All => {
@@ -429,7 +441,7 @@ impl Incremental {
     ) -> Result<Step, ConnectorError> {
         let delivery = &mut *turn.delivery;
         let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
-        let description = delivery.output.history.newest(&active.name.to_string());
+        let description = delivery.newest(&active.name);
         let removal = removal(delivery, &active.name, job);
         let is_keyless =
             description.as_ref().is_some_and(|table| table.key_columns().next().is_none());
@@ -439,18 +451,12 @@ impl Incremental {
             tracing::warn!("{warning}");
             delivery.repeats.insert(warning);
         }
-        let Some(mut description) = description.filter(|_| removal != Removal::Nothing) else {
+        let Some(description) = description.filter(|_| removal != Removal::Nothing) else {
             return Ok(complete(active, turn));
         };
         // No row is written, so the key only has to tell whether the table has one.
         let has_key = description.key_columns().next().is_some();
-        Arc::make_mut(&mut description).columns.clear();
-        let table = delivery.output.table(
-            active.name.clone(),
-            &description,
-            None,
-            &TableFacts::default(),
-        )?;
+        let table = delivery.output.bare_table(&description)?;
         if !job.is_read {
             delivery.begin(&table, &stamp, turn.items)?;
         }
@@ -532,24 +538,36 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
     (!is_current).then(|| "reading again because the table changed during the read".to_owned())
 }
 
+/// Returns the reason to read a chunk again if the stream has delivered a newer shape of its table.
+fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
+    let (oid, visibility) = (chunk.query.output.oid, &chunk.point.visibility);
+    let newest = delivery.output.history.by_id(&delivery.tracker.table_id(oid))?;
+    // A table's first description does not differ from an earlier one.
+    let is_altered = newest.identity.revision > 1
+        || newest.columns.iter().map(|it| &it.name).ne(chunk
+            .layout
+            .columns
+            .iter()
+            .map(|it| &it.name));
+    let mut tree = [oid, chunk.layout.facts.root(oid)].into_iter();
+    (is_altered && tree.any(|oid| delivery.described.is_after(oid, visibility)))
+        .then(|| "reading again because the table was altered during the read".to_owned())
+}
+
 fn describe(
     chunk: &Chunk,
     stamp: &Stamp,
+    replaces: bool,
     turn: &mut StepContext<'_>,
 ) -> Result<Table, ConnectorError> {
-    let (Chunk { query: Query { output, .. }, layout, .. }, delivery) =
-        (chunk, &mut *turn.delivery);
-    let columns =
-        delivery.tracker.table(output.oid).map(|state| state.columns.clone()).unwrap_or_default();
-    let renames: HashMap<String, String> =
-        columns.into_iter().filter_map(|it| Some((it.former_name?, it.name))).collect();
-    delivery.describe(
-        &output.name,
-        (&layout.columns, &layout.facts),
-        stamp,
-        Some(&renames),
-        turn.items,
-    )
+    let (Chunk { query: Query { output, .. }, layout, point, .. }, from) =
+        (chunk, turn.items.len());
+    let table = turn.delivery.describe(output, layout, stamp, replaces, turn.items)?;
+    if turn.items.len() > from {
+        let moment = Moment::Query(point.visibility.clone());
+        turn.delivery.described.note(output.oid, layout.facts.root(output.oid), &moment);
+    }
+    Ok(table)
 }
 
 fn begin(

@@ -81,15 +81,21 @@ pub(crate) async fn catch_up_with_trail(
     let tracker = &delivery.tracker;
     let (point, has_job) =
         (tracker.header().point, tracker.jobs().any(|(_, job)| job.begun.is_some()));
-    if point.is_none() && !has_job {
-        return Ok(());
-    }
     let mut newest = None;
     let mut take = |record| {
         newest = Some(record);
         ControlFlow::Break(())
     };
     store.read_newest_first(trail, &mut take).await?;
+    let hw = newest.as_ref().and_then(|record| record.hw.clone());
+    // A record outside a transaction follows all commits below its position, and no event at it. The
+    // first snapshot's position is ahead of the stream.
+    let is_streamed = |hw: &Hw| point.is_none() || hw.lane.is_some();
+    let end = hw.filter(|hw| hw.generation == delivery.output.generation()).filter(is_streamed);
+    delivery.trail_end = end.map(|hw| (hw.position, hw.lane.map_or(0, |_| hw.index + 1)));
+    if point.is_none() && !has_job {
+        return Ok(());
+    }
     if newest.is_none() || !delivery.output.settings.options.has_row_keys() {
         // Retention removed the rows or transforms changed them, so the end of the interrupted table is unknown.
         for name in pending(&delivery.tracker) {

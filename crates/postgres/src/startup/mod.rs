@@ -14,7 +14,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use highwater_cdc::schema::SchemaHistory;
-use highwater_connector::{ConnectorError, ErrorKind, Finding, Generation, Start, TaskStore};
+use highwater_connector::{
+    ConnectorError, ErrorKind, Finding, Generation, SourceItem, Start, TaskStore,
+};
 
 use crate::changes::stream::{Opening, Protocol};
 use crate::error::{begin_again, code};
@@ -25,6 +27,7 @@ use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
 use crate::output::Output;
 use crate::output::delivery::Delivery;
+use crate::output::revise::Revision;
 use crate::preflight::{self, Capacity, plan::Plan};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
@@ -45,6 +48,8 @@ pub(crate) struct Opened {
     pub(crate) first: Option<FirstReader>,
     /// The name of the temporary slot that exports the snapshot for `first`.
     pub(crate) temporary: Option<String>,
+    /// The records of the descriptions that the start changed.
+    pub(crate) items: Vec<SourceItem>,
     pub(crate) opening: Opening,
     pub(crate) findings: Vec<Finding>,
 }
@@ -57,6 +62,8 @@ struct Starter<'a> {
     generation: Generation,
     /// The snapshot of a slot that was just created.
     export: Option<Export>,
+    /// Whether the new slot replaces one that could not be resumed.
+    has_lost_changes: bool,
 }
 
 /// Opens the source. Returns `None` if a snapshot under `initial_only` is complete.
@@ -91,6 +98,7 @@ pub(crate) async fn open(
         capacity,
         generation: start.generation,
         export: None,
+        has_lost_changes: false,
     };
     preflight::check_server(settings, &starter.capacity, 0)?;
     let (action, slot) = starter.decide(stored.as_ref()).await?;
@@ -108,6 +116,7 @@ pub(crate) async fn open(
         survey::publish(settings, &starter.connections.catalog, &plan, &inventory).await?;
     }
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
+    starter.has_lost_changes = replaces;
     let offset = starter.act(action, slot.as_ref(), replaces).await?;
     output.set_generation(starter.generation);
     let mut tracker = stored::tracker(settings, store, offset).await?;
@@ -282,6 +291,7 @@ impl Starter<'_> {
     ) -> Result<Opened, ConnectorError> {
         let settings = self.settings;
         let Delivery { tracker, output, index, .. } = &mut delivery;
+        let is_new_state = !tracker.has_baseline();
         let (is_resumed, mut temporary, mut time_us) = (self.export.is_none(), None, 0);
         let is_read = tracker.offset.state != State::Streaming
             || !joining.is_empty()
@@ -315,6 +325,9 @@ impl Starter<'_> {
                 });
             }
         }
+        let is_new_state = is_new_state && self.export.is_some();
+        let items = describe_tables(&mut delivery, &inventory, is_new_state)?;
+        let tracker = &mut delivery.tracker;
         let mut findings = preflight::server_warnings(settings, &self.capacity);
         findings.extend(preflight::warnings(settings, &inventory));
         let is_streaming = catalog.version() >= 140_000 && settings.spill_limit > 0;
@@ -326,18 +339,42 @@ impl Starter<'_> {
             if tracker.offset.state == State::Streaming {
                 tracker.offset.state = State::Snapshot;
             }
-            let exported = Exported { name, point, time_us, is_resumed };
+            let exported = Exported {
+                name,
+                point,
+                time_us,
+                is_resumed,
+                has_lost_changes: self.has_lost_changes,
+            };
             reader =
                 Some(FirstReader::start(settings, catalog, &exported, &inventory, tracker).await?);
             if reader.as_ref().is_some_and(FirstReader::is_finished) {
                 first::finish(tracker);
             }
         }
-        Ok(Opened { delivery, first: reader, temporary, opening, findings })
+        Ok(Opened { delivery, first: reader, temporary, items, opening, findings })
     }
 }
 
-/// Keeps new tables out of the topics that earlier runs used.
+/// Updates the stored descriptions at a start, and returns their records. With a new table state,
+/// the inventory is as of the stream's position, and snapshots replace what consumers have.
+fn describe_tables(
+    delivery: &mut Delivery,
+    inventory: &Inventory,
+    is_new_state: bool,
+) -> Result<Vec<SourceItem>, ConnectorError> {
+    let (mut revision, mut items) =
+        (Revision::new(inventory, delivery.at.0, !is_new_state), Vec::new());
+    if is_new_state {
+        delivery.revise(&mut revision);
+        delivery.introduce(&mut revision, |_| false);
+    } else {
+        delivery.refresh(&mut revision);
+    }
+    delivery.write_revision(&revision, &mut items).map(|()| items)
+}
+
+/// Reserves the topics that earlier runs used, so that a new table cannot take one of them.
 fn restore_topics(
     output: &mut Output,
     tracker: &Tracker,
@@ -348,7 +385,8 @@ fn restore_topics(
     output.restore_topics(|name| {
         outputs.contains(name) && (stored.contains(name) || !tracker.has_baseline())
     });
-    // A table that returns is rejected before the state has it, or the next start would accept it.
+    // A table that is captured again may find its topic taken. That must fail before the state lists
+    // the table, because the next start would give it the topic.
     for table in inventory.outputs() {
         if output.history.knows(&table.name.to_string()) {
             output.topic(&table.name)?;
@@ -364,7 +402,7 @@ fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> 
     (settings.is_per_table() || settings.skipped.delete) && history.knows(&name.to_string())
 }
 
-/// Queues the cleanup after a slot was replaced. Consumers may hold tables that no longer exist
+/// Queues the cleanup after starting over. Consumers may hold tables that no longer exist
 /// and, on per-table topics, deleted keys. Only a job writes tombstones.
 fn sweep_replaced(
     settings: &Settings,
@@ -372,15 +410,25 @@ fn sweep_replaced(
     inventory: &Inventory,
     history: &SchemaHistory,
 ) {
-    if !matches!(settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always) {
+    if settings.snapshot == SnapshotMode::InitialOnly {
         return;
     }
     let existing: HashSet<&TableName> = inventory.tables.values().map(|it| &it.name).collect();
-    let described = history.tables().filter_map(|name| name.parse::<TableName>().ok());
-    described.filter(|name| !existing.contains(name)).for_each(|name| tracker.note_missing(name));
+    for description in history.current().iter().filter(|it| !it.columns.is_empty()) {
+        let oid = tracker.header().id_prefix.oid(description.identity.id.as_deref());
+        let is_followed =
+            settings.follows_ids && oid.is_some_and(|oid| tracker.table(oid).is_some());
+        match description.table.parse::<TableName>() {
+            Ok(name) if !existing.contains(&name) && !is_followed => tracker.note_missing(name),
+            _ => {}
+        }
+    }
+    if !matches!(settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always) {
+        return;
+    }
     for name in first::pending(tracker).iter().filter(|name| needs_job(settings, history, name)) {
         tracker.change_snapshots(name, |it| it.first = None);
-        let reason = Some(format!("changes of {name} were lost with the previous slot"));
+        let reason = Some(first::lost_with_slot(name));
         tracker.queue_job(name, Job { reason, ..Job::default() });
     }
 }

@@ -6,17 +6,33 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::Tracker;
-use super::state::TableState;
+use super::state::{Doubt, TableState, UsedLabel};
 use crate::error::code;
 use crate::name::TableName;
 use crate::offset::xid::{Commit, precedes};
 use crate::pgoutput::Relation;
 use crate::schema::lineage::{Family, Lineage};
+use crate::schema::partition::Place;
 use crate::schema::relation::RelationFacts;
 
 /// The number of `TRUNCATE` commits remembered for a table. Forgetting an older one only causes an
 /// extra snapshot.
 const MARKS: usize = 64;
+
+/// The table whose rows the stream is about to send.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentRows<'a> {
+    pub(crate) oid: u32,
+    /// The table's own name.
+    pub(crate) name: &'a TableName,
+    /// Its places within the partitioned tables above it.
+    pub(crate) places: &'a [Place],
+    /// The table whose name the rows carry: this one, or a partitioned table above it.
+    pub(crate) output_oid: u32,
+    pub(crate) output: &'a TableName,
+    pub(crate) is_captured: bool,
+    pub(crate) commit: Commit,
+}
 
 impl Tracker {
     /// Returns true if the rows that the stream sends under `name` are delivered.
@@ -68,7 +84,9 @@ impl Tracker {
         let stored = state.map(TableState::ancestor_names).unwrap_or_default();
         let top = lineage.oids.last().copied().unwrap_or(relation.oid);
         let tops = lineage.inherited.keys().copied().chain([top]).filter(|_| stored.is_empty());
-        let former = tops.flat_map(|oid| self.families.parents_of(oid));
+        // Until a check has seen it there, its changes may predate the move.
+        let moved = Some(relation.oid).filter(|oid| self.checked(*oid).is_none());
+        let former = tops.chain(moved).flat_map(|oid| self.families.parents_of(oid));
         let parents = lineage.ancestors.iter().chain(lineage.inherited.values()).chain(&stored);
         if filter.excluded_parent(name, parents.chain(former)).is_some() {
             return true;
@@ -86,8 +104,8 @@ impl Tracker {
     }
 
     /// Returns the parents with exclusions or masks that a table may have belonged to, judging by
-    /// its columns. Applies only to a table that was dropped or detached before any catalog
-    /// comparison saw it.
+    /// its columns. Applies only to a table that was dropped, detached or moved to another parent
+    /// before any catalog comparison saw it.
     fn possible_families(
         &self,
         relation: &Relation,
@@ -95,12 +113,18 @@ impl Tracker {
     ) -> impl Iterator<Item = (&TableName, &Family)> {
         let lineage = &facts.table.lineage;
         let is_recent = |xid| self.horizon.is_some_and(|horizon| !precedes(xid, horizon.xmin));
-        let is_unknown = (!facts.exists || facts.all_columns_changed_by.is_some_and(is_recent))
+        let is_changed = facts.all_columns_changed_by.is_some_and(is_recent);
+        // A table that is created and attached in one transaction had no other parent.
+        let is_moved = is_changed && facts.attached_by.is_some_and(|xid| xid != facts.created_by);
+        let is_orphan = (!facts.exists || is_changed)
             && lineage.ancestors.is_empty()
-            && lineage.inherited.is_empty()
-            && self.tables.get(&relation.oid).is_none_or(|it| it.first_seen.is_some());
+            && lineage.inherited.is_empty();
+        let is_unknown = (is_orphan || is_moved) && self.checked(relation.oid).is_none();
+        let ancestors = lineage.ancestors.clone();
         let columns: HashSet<&String> = relation.columns.iter().map(|it| &it.name).collect();
-        self.families.0.iter().filter(move |(_, family)| is_unknown && family.fits(&columns))
+        self.families.0.iter().filter(move |(parent, family)| {
+            is_unknown && !ancestors.contains(parent) && family.fits(&columns)
+        })
     }
 
     /// Guesses the parents of a dropped table from the prefixes of its name, such as `orders` for
@@ -173,24 +197,30 @@ impl Tracker {
         parents.filter(fits).map(|parent| &parent.name).next()
     }
 
-    /// Notes that the stream sent rows of the table `oid`, whose own name is `name`, under `output`.
-    /// Returns true if that differs from the stored state.
-    pub(crate) fn note_rows(
-        &mut self,
-        (oid, name): (u32, &TableName),
-        output: &TableName,
-        is_captured: bool,
-        commit: Commit,
-    ) -> bool {
+    /// Notes that the stream sent rows of a table. Returns true if the stored state has another
+    /// name for them.
+    pub(crate) fn note_rows(&mut self, rows: &SentRows<'_>) -> bool {
+        let SentRows { oid, output, is_captured, commit, .. } = *rows;
+        let published_as = Some(rows.output_oid).filter(|output| *output != oid);
         let Some(mut state) = self.tables.get(&oid).cloned() else {
-            let (name, output) = (name.clone(), Some(output.clone()));
-            let state =
-                TableState { name, output, first_seen: Some(commit), ..TableState::default() };
+            let without_bounds = |place: &Place| Place { bounds: None, ..place.clone() };
+            let state = TableState {
+                name: rows.name.clone(),
+                output: Some(output.clone()),
+                first_seen: Some(commit),
+                places: rows.places.iter().map(without_bounds).collect(),
+                published_as,
+                is_announced: true,
+                ..TableState::default()
+            };
             self.set_table(oid, is_captured.then_some(state));
             return is_captured;
         };
         let is_other = state.output.as_ref() != Some(output);
-        if is_other && !state.other_names.contains(&(output.clone(), commit)) {
+        let is_followed = is_captured
+            && state.published_as == published_as
+            && self.can_follow(&state, output, commit.lsn);
+        if is_other && !is_followed && !state.other_names.contains(&(output.clone(), commit)) {
             // The latest mark of a name is kept until a comparison has seen all that preceded it.
             state.other_names.retain(|(other, _)| other != output);
             state.other_names.push((output.clone(), commit));
@@ -222,18 +252,27 @@ impl Tracker {
         }
     }
 
-    /// Returns true if the stream's columns `old` and `new` of a table are the same column.
-    pub(crate) fn is_renamed(&self, oid: u32, facts: &RelationFacts, old: &str, new: &str) -> bool {
-        let columns = self.tables.get(&oid).map_or(&[][..], |state| &state.columns);
-        let stored = |name: &str| {
-            let former = || columns.iter().find(|it| it.former_name.as_deref() == Some(name));
-            columns.iter().find(|it| it.name == name).or_else(former).map(|it| it.number)
-        };
-        let Some(number) = stored(old) else { return false };
-        match facts.column_numbers.get(new).copied().or_else(|| stored(new)) {
-            Some(other) => other == number,
-            // The new name is gone too. The column was renamed again if it still exists.
-            None => facts.column_numbers.values().any(|it| *it == number),
+    /// Notes a reason to read a table again. The next comparison that contains `commit` reports it.
+    pub(crate) fn note_doubt(&mut self, oid: u32, commit: Option<Commit>, cause: String) {
+        let Some(mut state) = self.tables.get(&oid).cloned() else { return };
+        let earlier = state.doubt.take().and_then(|doubt| doubt.commit);
+        state.doubt = Some(Doubt { commit: commit.or(earlier), cause });
+        self.set_table(oid, Some(state));
+    }
+
+    /// Returns true if a table has a doubt that no comparison has reported yet.
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.tables.values().any(|state| state.doubt.is_some())
+    }
+
+    /// Notes an enum label in a table's change, so that the next comparison can verify it.
+    pub(crate) fn note_label(&mut self, oid: u32, label: UsedLabel) {
+        let Some(mut state) = self.tables.get(&oid).cloned() else { return };
+        let is_same =
+            |used: &UsedLabel| used.type_oid == label.type_oid && used.label == label.label;
+        if !state.used_labels.iter().any(is_same) {
+            state.used_labels.push(label);
+            self.set_table(oid, Some(state));
         }
     }
 }

@@ -10,8 +10,9 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 use super::Tracker;
 use super::state::{PublicationState, Scope, TableState};
+use super::values::MAYBE_UNLOGGED;
 use crate::error::code;
-use crate::inventory::{Inventory, Table};
+use crate::inventory::{AttachedRows, Inventory, Table};
 use crate::name::{TableName, quoted};
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::{Horizon, precedes};
@@ -19,8 +20,9 @@ use crate::preflight::unpublished;
 use crate::schema::lineage::Families;
 use crate::settings::ChangeHandling;
 
-/// `text` and `varchar`, whose values have the same text.
-const STRING_TYPES: [u32; 2] = [25, 1043];
+/// The cause for a table that the publication did not cover in the same way all the time.
+const UNPUBLISHED: &str =
+    "was unlogged or outside the publication for a while, or its row filter or column list changed";
 
 /// One reading of the catalog's tables, with the results of probing the tables whose data files
 /// changed.
@@ -33,6 +35,12 @@ pub(crate) struct Survey {
     pub(crate) preserved: HashSet<u32>,
     /// New tables and tables with a new file that are empty.
     pub(crate) empty: HashSet<u32>,
+    /// The new partitions that have no row from before they were attached.
+    pub(crate) attached: HashMap<u32, AttachedRows>,
+    /// The number of barriers that had been requested when the survey began.
+    pub(crate) barriers: u64,
+    /// Whether a new table still waits to be added to the publication.
+    pub(crate) has_unpublished: bool,
 }
 
 /// The part of the stored state that decides which tables a read of the catalog treats as captured,
@@ -40,8 +48,17 @@ pub(crate) struct Survey {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
-    pub(crate) by_table: HashMap<u32, u32>,
+    pub(crate) by_table: HashMap<u32, KnownFile>,
     pub(crate) families: Families,
+}
+
+/// A table's data file as of the last comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct KnownFile {
+    /// Zero if only the stream has shown the table.
+    pub(crate) file: u32,
+    /// The transaction that attached the table, if it is a partition.
+    pub(crate) attached_by: Option<u32>,
 }
 
 /// A change to the rows under a table name that the stream did not report as row events.
@@ -62,7 +79,7 @@ pub(crate) enum DriftKind {
     Added,
     /// The table was not captured before, and the user may not read it.
     Unreadable,
-    /// A table that was no partition was dropped or renamed.
+    /// A table other than a partition was dropped or renamed.
     Removed,
 }
 
@@ -71,23 +88,30 @@ pub(crate) enum DriftKind {
 pub(crate) struct Comparison {
     pub(super) tables: BTreeMap<u32, TableState>,
     pub(crate) drifts: Vec<Drift>,
+    /// The names under which the stream may have omitted changes, each with the cause.
+    pub(crate) omissions: BTreeMap<TableName, String>,
 }
 
-struct Comparer<'a> {
-    tracker: &'a Tracker,
-    survey: &'a Survey,
+/// The state of one comparison.
+pub(super) struct Comparer<'a> {
+    pub(super) tracker: &'a Tracker,
+    pub(super) survey: &'a Survey,
     /// The captured tables by name.
-    named: HashMap<&'a TableName, &'a Table>,
+    pub(super) named: HashMap<&'a TableName, &'a Table>,
     /// The captured tables that the connector cannot publish.
     blocked: HashSet<u32>,
     /// The names of the tables that had a state.
     known: HashSet<&'a TableName>,
-    result: Comparison,
+    pub(super) result: Comparison,
 }
 
 impl Tracker {
     pub(crate) fn files(&self) -> Files {
-        let by_table = self.tables().map(|(oid, state)| (oid, state.file)).collect();
+        let known = |state: &TableState| KnownFile {
+            file: state.file,
+            attached_by: state.ancestors.first().map(|(_, xid)| *xid),
+        };
+        let by_table = self.tables().map(|(oid, state)| (oid, known(state))).collect();
         Files {
             horizon: self.horizon.unwrap_or_default(),
             by_table,
@@ -98,7 +122,7 @@ impl Tracker {
     /// Compares the state with a survey, without changing it.
     ///
     /// # Errors
-    /// When a table changed and can or may not be read again.
+    /// When a table changed and the settings ask for a stop, or a table left the publication.
     pub(crate) fn compare(&self, survey: &Survey) -> Result<Comparison, ConnectorError> {
         let inventory = &survey.inventory;
         self.check_publication(inventory)?;
@@ -121,6 +145,7 @@ impl Tracker {
         self.tables()
             .filter(|(oid, _)| is_gone(oid))
             .try_for_each(|(oid, old)| comparer.gone(oid, old))?;
+        comparer.refill_vacated_bounds();
         let changed = comparer
             .result
             .drifts
@@ -159,7 +184,8 @@ impl Comparer<'_> {
                 "publication {publication} was altered and may have omitted changes of {}",
                 table.name
             );
-            self.report(&table.name, Scope::Whole, reason, DriftKind::Changed);
+            self.result.omissions.insert(table.name.clone(), reason.clone());
+            self.report_whole(&table.name, reason, DriftKind::Changed);
         }
     }
 
@@ -173,8 +199,11 @@ impl Comparer<'_> {
         new.is_empty = empty.contains(&table.oid)
             && stored.is_none_or(|it| it.first_seen.is_none())
             && written.is_none_or(|commit| inventory.visibility.sees(*commit));
+        new.is_announced = stored.is_none_or(|stored| stored.is_announced);
+        let mut doubt = None;
         if let Some(stored) = stored {
             self.carry_over(stored, &mut new)?;
+            doubt = self.doubted(stored, &mut new);
         }
         let is_paused = |old: &&TableState| {
             new.output.is_none()
@@ -187,16 +216,24 @@ impl Comparer<'_> {
                 self.unpublished(table, format!("{} is no longer published", table.name))?;
             }
             new.output.clone_from(&old.output);
-        } else if let Some(old) = old.filter(|old| old.output == new.output) {
-            if let Some((name, cause)) = new.output.as_ref().zip(self.changed(table, old, &new)) {
-                self.lose(name, format!("{} {cause}", table.name), DriftKind::Changed)?;
+        } else if let Some(old) =
+            old.filter(|old| old.output == new.output || self.is_followed(table))
+        {
+            if let Some((name, cause)) =
+                new.output.as_ref().zip(self.changed(table, old, &new).or(doubt))
+            {
+                let reason = format!("{} {cause}", table.name);
+                if [UNPUBLISHED, MAYBE_UNLOGGED].contains(&&*cause) {
+                    self.result.omissions.insert(name.clone(), reason.clone());
+                }
+                self.lose(name, reason, DriftKind::Changed)?;
             }
         } else {
             if let Some(stored) = stored.filter(|it| it.output != new.output) {
                 self.leave(stored, Some(&new))?;
             }
             let is_new = stored.is_none_or(|it| it.first_seen.is_some() && it.output == new.output);
-            self.gain(table, is_new, &new);
+            self.gain(table, is_new, &new, doubt);
         }
         self.result.tables.insert(table.oid, new);
         Ok(())
@@ -207,7 +244,9 @@ impl Comparer<'_> {
     /// published.
     fn carry_over(&mut self, old: &TableState, new: &mut TableState) -> Result<(), ConnectorError> {
         let visibility = &self.survey.inventory.visibility;
-        new.is_empty |= old.is_empty && old.file == new.file;
+        // Only the stream would show a first row, so the table must have stayed published.
+        let is_published = new.paths.iter().any(|path| old.paths.contains(path));
+        new.is_empty |= old.is_empty && old.file == new.file && is_published;
         new.truncations =
             old.truncations.iter().copied().filter(|it| !visibility.sees(*it)).collect();
         for column in &mut new.columns {
@@ -229,6 +268,7 @@ impl Comparer<'_> {
                 );
                 self.lose(other, reason.clone(), DriftKind::Removed)?;
                 if let Some(output) = &new.output {
+                    self.result.omissions.insert(output.clone(), reason.clone());
                     self.lose(output, reason, DriftKind::Changed)?;
                 }
             }
@@ -239,8 +279,8 @@ impl Comparer<'_> {
     /// Returns the reason that a table's rows may have changed without row events, if there is one.
     /// Applies to a table that is still delivered under the same name.
     fn changed(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
-        let is_attached_again = new.is_under_root()
-            && !old.ancestors.iter().map(|it| it.1).eq(new.ancestors.iter().map(|it| it.1));
+        let is_merged = new.is_under_root() || self.tracker.settings.follows_ids;
+        let is_moved = is_merged && !old.has_same_attachments(new);
         let is_renamed_key =
             self.tracker.settings.is_per_table() && !old.key_names().eq(new.key_names());
         let cause = match () {
@@ -248,78 +288,29 @@ impl Comparer<'_> {
                 "has a different key"
             }
             () if table.partitioned => return None,
-            () if is_attached_again => "was detached and attached again",
-            () if !new.paths.iter().any(|path| old.paths.contains(path)) => {
-                "was unlogged or outside the publication for a while, or its row filter or column list changed"
-            }
+            () if is_moved && old.is_empty && new.is_empty => return None,
+            () if is_moved && new.is_under_root() => "was detached and attached again",
+            () if is_moved => "was attached or detached",
+            () if !new.paths.iter().any(|path| old.paths.contains(path)) => UNPUBLISHED,
             () if old.is_empty && new.is_empty && new.is_under_root() => return None,
             () => {
                 return self
                     .changed_column(table, old, new)
+                    .or_else(|| self.altered_composite(new).filter(|_| !new.is_empty))
                     .or_else(|| self.rewritten(table, old, new));
             }
         };
         Some(cause.to_owned())
     }
 
-    fn changed_column(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
-        new.columns.iter().find_map(|column| {
-            let has_default =
-                table.columns.iter().any(|it| it.number == column.number && it.has_missing_value);
-            let is_reused =
-                old.columns.iter().any(|it| it.name == column.name && it.number != column.number);
-            let cause = match old.columns.iter().find(|it| it.number == column.number) {
-                _ if is_reused => "now names another column",
-                None if column.number <= old.last_column => "is now published",
-                None if has_default || old.file != new.file => "was added with values",
-                None => return None,
-                Some(was) if was.type_oid != column.type_oid => {
-                    let is_string = |oid| STRING_TYPES.contains(&oid);
-                    (!is_string(was.type_oid) || !is_string(column.type_oid))
-                        .then_some("has a different type")?
-                }
-                Some(was) => {
-                    let labels = was.labels.as_ref()?;
-                    let now = self.survey.inventory.label_digest(column.type_oid, labels.0);
-                    (now.as_ref() != Some(labels))
-                        .then_some("has a type whose labels or fields changed")?
-                }
-            };
-            Some(format!("changed: column {} {cause}", column.name))
-        })
-    }
-
-    /// Returns the cause if a table was rewritten. `VACUUM FULL`, `CLUSTER`, a new tablespace and a
-    /// streamed `TRUNCATE` do not count.
-    fn rewritten(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
-        if old.file == new.file
-            || self.survey.preserved.contains(&table.oid)
-            || old.is_empty && new.is_empty
-        {
-            return None;
-        }
-        let is_altered = new.columns.iter().any(|column| {
-            old.columns.iter().any(|it| it.number == column.number && it.version != column.version)
-        });
-        let is_truncated = old.toast == new.toast
-            && old.truncations.iter().any(|commit| commit.xid == table.storage.version);
-        // ALTER TABLE replaces the TOAST table. TRUNCATE keeps it, and is not sent under a root.
-        let keeps_toast = old.toast != 0 && old.toast == new.toast;
-        let cause = match () {
-            () if keeps_toast && !new.is_under_root() => return None,
-            () if is_altered => "was rewritten by ALTER TABLE",
-            () if is_truncated || old.is_guarded && new.is_guarded => return None,
-            () if new.is_under_root() => "was truncated or rewritten",
-            () => "was rewritten, and may have been unlogged for a while",
-        };
-        Some(cause.to_owned())
-    }
-
     /// Handles a table whose rows are now delivered under a new name, or for the first time.
-    fn gain(&mut self, table: &Table, is_new: bool, new: &TableState) {
+    fn gain(&mut self, table: &Table, is_new: bool, new: &TableState, doubt: Option<String>) {
         let inventory = &self.survey.inventory;
         let Some(output) = inventory.output_of(table) else { return };
-        let is_spare = new.is_under_root() && (new.is_empty || table.partitioned);
+        let is_spare = match new.is_under_root() {
+            true => new.is_empty || table.partitioned,
+            false => new.is_empty && table.parent.is_some() && !self.known.contains(&table.name),
+        };
         let has_old_rows = self.tracker.snapshots(&output.name).is_some_and(|it| {
             it.has_leftovers || it.jobs.iter().any(|job| job.scope == Scope::Empty)
         });
@@ -327,15 +318,15 @@ impl Comparer<'_> {
             let reason = format!("{} now names another table", output.name);
             return self.report(&output.name, Scope::Whole, reason, DriftKind::Changed);
         }
-        if is_spare || is_new && self.is_covered_since_creation(table) {
+        let is_streamed = is_new && self.is_covered_since_creation(table);
+        let cause =
+            doubt.or_else(|| self.changed_since_creation(table, new).filter(|_| !new.is_empty));
+        if is_spare || is_streamed && cause.is_none() {
             return;
         }
         let is_attached =
             table.parent.is_some_and(|(parent, _)| self.tracker.tables.contains_key(&parent));
-        let (reason, kind) = match new.ancestors.first() {
-            Some((parent, _)) if is_attached => {
-                (format!("{} was attached to {parent}", table.name), DriftKind::Changed)
-            }
+        let (reason, kind) = match (cause.filter(|_| is_streamed), new.ancestors.first()) {
             _ if !output.readable || output.hides_rows => {
                 let user = quoted(&self.tracker.settings.login.user);
                 let reason = format!(
@@ -346,29 +337,47 @@ impl Comparer<'_> {
                 );
                 (reason, DriftKind::Unreadable)
             }
+            // Under `no_data` an added table is not read, but consumers have wrong rows of this one.
+            (Some(cause), _) => match self.tracker.settings.snapshot.reads_data() {
+                true => (format!("{} {cause}", table.name), DriftKind::Added),
+                false => (format!("{} {cause}", table.name), DriftKind::Changed),
+            },
+            (None, Some((parent, _))) if is_attached => {
+                (format!("{} was attached to {parent}", table.name), DriftKind::Changed)
+            }
             _ => (format!("{} is now captured", table.name), DriftKind::Added),
         };
+        self.report_table(table, reason, kind);
+    }
+
+    /// Reports the rows of one table, which may be a partition that is published under its root.
+    pub(super) fn report_table(&mut self, table: &Table, reason: String, kind: DriftKind) {
+        let Some(output) = self.survey.inventory.output_of(table) else { return };
         // Without a key, rows that were streamed since the attachment would be delivered twice.
-        let is_alone =
-            new.is_under_root() && !output.key.is_empty() && table.readable && !table.hides_rows;
+        let is_alone = output.oid != table.oid
+            && !table.partitioned
+            && !output.key.is_empty()
+            && table.readable
+            && !table.hides_rows;
         let scope = if is_alone { Scope::Partition(table.oid) } else { Scope::Whole };
         self.report(&output.name, scope, reason, kind);
+    }
+
+    pub(super) fn report_whole(&mut self, name: &TableName, reason: String, kind: DriftKind) {
+        self.report(name, Scope::Whole, reason, kind);
     }
 
     /// Returns true if the stream has delivered every row that a new table ever had.
     fn is_covered_since_creation(&self, table: &Table) -> bool {
         let Comparer { tracker, survey: Survey { inventory, .. }, .. } = self;
-        let is_recent = |table: &Table| {
-            let (xid, now) = (table.creation.xid, inventory.visibility.horizon);
-            tracker.horizon.is_some_and(|it| !precedes(xid, it.xmax)) && precedes(xid, now.xmax)
-        };
         // The parent, the schema or the whole database must have been covered all the time.
         let is_covered = match table.parent.and_then(|(parent, _)| inventory.tables.get(&parent)) {
             Some(parent) => {
                 match tracker.tables.get(&parent.oid).filter(|it| it.first_seen.is_none()) {
                     Some(old) => {
                         let new = TableState::of(inventory, parent);
-                        (&old.name, &old.ancestors) == (&new.name, &new.ancestors)
+                        ((&old.name, &old.ancestors) == (&new.name, &new.ancestors)
+                            || self.is_followed(parent))
                             && self.has_old_path(table)
                     }
                     None => self.is_covered_since_creation(parent),
@@ -377,9 +386,8 @@ impl Comparer<'_> {
             None => self.has_old_path(table),
         };
         tracker.header.fingerprint == tracker.settings.fingerprint
-            && is_recent(table)
-            && table.creation.is_in_place
-            && (table.partitioned || table.storage.file == table.oid)
+            && (self.is_recent(table.creation.xid) && table.creation.is_in_place
+                || self.was_attached_empty(table))
             && !self.known.contains(&table.name)
             && is_covered
     }
@@ -432,7 +440,12 @@ impl Comparer<'_> {
     /// Handles a table whose rows are no longer delivered under their previous name.
     fn leave(&mut self, old: &TableState, new: Option<&TableState>) -> Result<(), ConnectorError> {
         let Some(output) = &old.output else { return Ok(()) };
-        if old.is_under_root() && (old.is_empty || old.is_partitioned) {
+        let is_partition =
+            !old.ancestors.is_empty() || new.is_some_and(|it| !it.ancestors.is_empty());
+        if old.is_empty && is_partition
+            || old.is_under_root() && old.is_partitioned
+            || self.leaves_by_id(old, new)
+        {
             return Ok(());
         }
         let cause = match new {

@@ -34,7 +34,8 @@ impl Files {
         families.0.retain(|name, family| is_restricted(settings, name, &family.columns));
         for table in tables().filter(|it| self.may_be_detached(it)) {
             let columns = table.columns.iter().map(|it| &it.name).collect();
-            let others = families.0.iter_mut().filter(|(name, _)| **name != table.name);
+            let is_other = |name: &TableName| inventory.lineage(table).all(|it| it.name != *name);
+            let others = families.0.iter_mut().filter(|(name, _)| is_other(name));
             for (parent, family) in others.filter(|(_, family)| family.fits(&columns)) {
                 tracing::warn!(
                     code = code::TABLE_CHANGED,
@@ -60,11 +61,11 @@ impl Files {
     /// Returns true if a new table may have had a parent that no comparison has seen.
     fn may_be_detached(&self, table: &Table) -> bool {
         let is_known =
-            self.by_table.get(&table.oid).is_some_and(|file| *file != 0 || table.partitioned);
+            self.by_table.get(&table.oid).is_some_and(|known| known.file != 0 || table.partitioned);
         !self.by_table.is_empty()
             && !is_known
             && table.is_captured
-            && table.parent.is_none()
+            && table.parent.is_none_or(|(_, attached_by)| attached_by != table.creation.xid)
             && table.inherits.is_empty()
             && !table.creation.has_original_column
             && table.columns.iter().all(|it| !precedes(it.version, self.horizon.xmin))
@@ -121,7 +122,14 @@ impl Tracker {
             .iter()
             .chain(lineage.inherited.keys())
             .flat_map(|oid| self.families.parents_of(*oid));
-        lineage.related.extend(parents.cloned());
+        let own = lineage.oids.first().copied();
+        // Under a root's name, a snapshot also reads the partitions that came from other parents.
+        let partitions = self.tables().filter(|(_, it)| own.is_some() && it.published_as == own);
+        let has_families = !self.families.0.is_empty();
+        let former = partitions
+            .take_while(|_| has_families)
+            .flat_map(|(oid, _)| self.families.parents_of(oid));
+        lineage.related.extend(parents.chain(former).cloned());
         lineage
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::{CONNECTOR_NAME, StaleTable};
 
 use super::Tracker;
 use super::compare::{Comparison, Drift, DriftKind, Survey};
@@ -44,7 +44,7 @@ impl Tracker {
         survey: &Survey,
         comparison: Comparison,
     ) -> BTreeMap<TableName, String> {
-        let Comparison { tables, mut drifts } = comparison;
+        let Comparison { tables, mut drifts, .. } = comparison;
         let gone: Vec<u32> =
             self.tables.keys().copied().filter(|oid| !tables.contains_key(oid)).collect();
         gone.into_iter().for_each(|oid| self.set_table(oid, None));
@@ -204,18 +204,19 @@ impl Tracker {
         });
     }
 
-    /// Returns a warning for each table whose consumers have a stale copy, up to ten.
-    pub(crate) fn stale(&self) -> impl Iterator<Item = String> {
+    /// Returns the tables whose consumers have a stale copy that no queued snapshot replaces.
+    pub(crate) fn stale(&self) -> impl Iterator<Item = StaleTable> {
         let stale =
             self.snapshots.iter().filter(|(_, it)| !it.jobs.iter().any(|job| job.scope.replaces()));
-        let notice = |(name, it): (&TableName, &Snapshots)| {
-            Some(format!("{}; {}", it.last.as_ref()?.stale.as_ref()?, stale_notice(name)))
-        };
-        stale.filter_map(notice).take(10)
+        stale.filter_map(|(name, snapshots)| {
+            let reason = snapshots.last.as_ref()?.stale.clone()?;
+            Some(StaleTable { table: name.to_string(), reason })
+        })
     }
 }
 
-fn stale_notice(name: &TableName) -> String {
+/// Returns the remedy for a stale table.
+pub(crate) fn stale_notice(name: &impl ToString) -> String {
     let quoted = format!("'{}'", name.to_string().replace('\'', r"'\''"));
     format!(
         "consumers' copies are stale until you run: highwater snapshot {CONNECTOR_NAME} {quoted}"

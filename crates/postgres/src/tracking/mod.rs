@@ -1,16 +1,18 @@
 //! Remembers what each captured table was, and finds changes that have no row events (rule R7).
 //!
-//! `state` defines what is stored, and `entry` its records. `compare` holds it against a new
-//! inventory. `attribution` decides whose rows a relation of the stream has, and `families` remembers
-//! the parents of partitions. No I/O.
+//! `state` defines what is stored, and `entry` its records. `compare` compares it with a new
+//! inventory, with the help of `values` and `follow`. `attribution` decides which table a relation of
+//! the stream belongs to, and `families` remembers the parents of partitions. No I/O.
 
-mod attribution;
+pub(crate) mod attribution;
 mod baseline;
 pub(crate) mod compare;
 mod entry;
 mod families;
-mod jobs;
+mod follow;
+pub(crate) mod jobs;
 pub(crate) mod state;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +25,9 @@ use highwater_connector::{
 
 use crate::error::code;
 use crate::name::TableName;
-use crate::offset::xid::{Commit, Horizon};
+use crate::offset::xid::{Commit, Horizon, precedes};
 use crate::offset::{Positions, Reached, StateMark, StoredOffset};
+use crate::schema::identity::IdPrefix;
 use crate::schema::lineage::Families;
 use crate::settings::{Settings, state_topic};
 use entry::{Entry, EntryId};
@@ -110,6 +113,11 @@ impl Tracker {
             }
         }
         tracker.changed.clear();
+        if tracker.header.id_prefix.is_empty() {
+            let StoredOffset { system_id, database, .. } = &tracker.offset;
+            let [system_id, database] = [system_id, database].map(|it| it.as_deref().unwrap_or(""));
+            tracker.header_mut().id_prefix = IdPrefix::new(system_id, database);
+        }
         Ok(tracker)
     }
 
@@ -142,6 +150,20 @@ impl Tracker {
 
     pub(crate) fn table(&self, oid: u32) -> Option<&TableState> {
         self.tables.get(&oid)
+    }
+
+    /// Returns the state of a table that a catalog check has seen.
+    pub(crate) fn checked(&self, oid: u32) -> Option<&TableState> {
+        self.tables.get(&oid).filter(|state| state.first_seen.is_none())
+    }
+
+    /// Returns true if a transaction had ended before the last catalog check.
+    pub(crate) fn precedes_check(&self, xid: u32) -> bool {
+        self.horizon.is_some_and(|horizon| precedes(xid, horizon.xmin))
+    }
+
+    pub(crate) fn table_id(&self, oid: u32) -> String {
+        self.header.id_prefix.table_id(oid)
     }
 
     pub(crate) fn tables(&self) -> impl Iterator<Item = (u32, &TableState)> {

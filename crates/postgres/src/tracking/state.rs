@@ -9,8 +9,10 @@ use crate::inventory::{Attribute, Inventory, Table};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::Commit;
+use crate::schema::identity::IdPrefix;
 use crate::schema::key_order::{Key, KeyOrder};
 use crate::schema::lineage::Family;
+use crate::schema::partition::Place;
 use crate::settings::filter::Filter;
 
 /// The state that belongs to no single table.
@@ -32,6 +34,9 @@ pub(crate) struct Header {
     /// Whether a signal has paused the jobs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_paused: bool,
+    /// The prefix of table ids. It is stored, so that ids survive an upgrade of the server.
+    #[serde(skip_serializing_if = "IdPrefix::is_empty")]
+    pub(crate) id_prefix: IdPrefix,
 }
 
 /// The publication's own options.
@@ -69,6 +74,36 @@ pub(crate) struct ColumnState {
     /// A digest of the labels in the column's type; see [`Inventory::label_digest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<(u32, String)>,
+    /// The column's number in the root of the table's partition tree, if that differs from `number`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) root_number: Option<i16>,
+    /// The numbers of the columns that a stored generated column reads.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) computed_from: Vec<i16>,
+}
+
+impl ColumnState {
+    pub(crate) fn number_in_root(&self) -> i16 {
+        self.root_number.unwrap_or(self.number)
+    }
+}
+
+/// A reason to read a table again that was found outside a comparison.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Doubt {
+    /// The commit that revealed it. Only a comparison that contains this commit resolves the doubt.
+    pub(crate) commit: Option<Commit>,
+    /// The cause, as a clause that follows the table's name.
+    pub(crate) cause: String,
+}
+
+/// An enum label that a table's changes have carried since the last comparison.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct UsedLabel {
+    pub(crate) type_oid: u32,
+    pub(crate) label: String,
+    /// The first commit that used it.
+    pub(crate) commit: Commit,
 }
 
 /// A captured table or partition, as of the last comparison, with what the stream showed since.
@@ -103,6 +138,19 @@ pub(crate) struct TableState {
     pub(crate) truncations: Vec<Commit>,
     /// Names other than `output` under which the stream sent its rows since the last comparison.
     pub(crate) other_names: Vec<(TableName, Commit)>,
+    /// Its places within its `ancestors`. Release 0.2.0 stored none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) places: Vec<Place>,
+    /// The OID of the partitioned table whose name its records carry, if that is another table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) published_as: Option<u32>,
+    /// Whether it appeared while changes were streamed, so that a `ddl` record announces it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_announced: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) doubt: Option<Doubt>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) used_labels: Vec<UsedLabel>,
 }
 
 impl TableState {
@@ -117,6 +165,8 @@ impl TableState {
             type_oid: it.type_oid,
             version: it.version,
             labels: inventory.label_digest(it.type_oid, u32::MAX),
+            root_number: Some(inventory.number_in_root(table, it)).filter(|n| *n != it.number),
+            computed_from: it.computed_from.clone(),
         };
         let lineage = inventory.lineage(table).zip(inventory.lineage(table).skip(1));
         let key = table.columns.iter().filter(|it| table.key.contains(&it.name));
@@ -140,6 +190,8 @@ impl TableState {
                 .map(column)
                 .collect(),
             last_column: table.last_column,
+            places: inventory.places(table),
+            published_as: output.map(|it| it.oid).filter(|oid| *oid != table.oid),
             key: key.map(|it| it.number).collect(),
             ..Self::default()
         }
@@ -153,6 +205,21 @@ impl TableState {
     /// Returns true if its rows are published under the name of a partitioned table above it.
     pub(crate) fn is_under_root(&self) -> bool {
         self.output.is_some() && !self.is_output()
+    }
+
+    /// Returns the OID of the topmost partitioned table above this table, or its own `oid`.
+    pub(crate) fn root(&self, oid: u32) -> u32 {
+        self.places.last().map_or(oid, |place| place.parent)
+    }
+
+    pub(crate) fn column(&self, number: i16) -> Option<&ColumnState> {
+        self.columns.iter().find(|column| column.number == number)
+    }
+
+    /// Returns true if the table was neither attached nor detached between the two states.
+    pub(crate) fn has_same_attachments(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|state| state.ancestors.iter().map(|(_, xid)| xid));
+        own.eq(others)
     }
 
     pub(crate) fn ancestor_names(&self) -> Vec<TableName> {
@@ -187,7 +254,7 @@ impl TableState {
     }
 }
 
-/// The snapshots of one output table name.
+/// The queued, running and finished snapshots of the table that records know under one name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Snapshots {

@@ -126,7 +126,7 @@ fn the_fixture_of_form_2_loads() {
         .map(|(_, it)| (it.name.table.as_str(), it.columns.len(), it.ancestors.len()))
         .collect();
     assert_eq!(tables, [("fence", 1, 0), ("orders", 3, 0), ("events", 1, 0), ("events_1", 1, 1)]);
-    assert!(tracker.stale().next().unwrap().contains("column n was added with values"));
+    assert!(tracker.stale().next().unwrap().reason.contains("column n was added with values"));
 }
 
 #[test]
@@ -138,7 +138,15 @@ fn table_with_a_row_streamed_after_the_probe_is_not_empty() {
     inventory.visibility = crate::offset::xid::Visibility::parse("10:10:").unwrap();
     let survey = compare::Survey { inventory, empty: HashSet::from([0]), ..Default::default() };
     for (xid, is_empty) in [(9, true), (10, false)] {
-        tracker.note_rows((0, &name), &name, true, Commit { xid, lsn: Lsn(5) });
+        tracker.note_rows(&attribution::SentRows {
+            oid: 0,
+            name: &name,
+            places: &[],
+            output_oid: 0,
+            output: &name,
+            is_captured: true,
+            commit: Commit { xid, lsn: Lsn(5) },
+        });
         assert_eq!(tracker.compare(&survey).unwrap().tables[&0].is_empty, is_empty);
     }
 }

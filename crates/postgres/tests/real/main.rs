@@ -16,6 +16,7 @@ mod crashes;
 mod debezium;
 mod faults;
 mod generated_columns;
+mod identity;
 mod keys;
 mod names;
 mod offsets;

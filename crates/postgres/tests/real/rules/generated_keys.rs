@@ -72,17 +72,17 @@ async fn a_new_publication_includes_a_chosen_generated_column() {
 }
 
 #[tokio::test]
-async fn a_published_column_that_is_computed_from_a_hidden_one_is_reported() {
+async fn a_published_column_that_is_computed_from_a_hidden_one_is_hidden_too() {
     let Some(server) = PostgresServer::shared_18() else { return };
     let schema = format!(
         "create table t({COLUMNS}, primary key (plain)); create table u({COLUMNS}, primary key (id))"
     );
     let mut rig = Rig::on(server, &schema).await;
     rig.tune(&[("column.exclude.list", "public.u.mail")]).quiesce().await;
-    assert!(rig.warnings().contains("exclude or mask public.u.plain"), "{}", rig.warnings());
-    rig.stopped().await;
-    rig.set("column.exclude.list", "public.u.mail,public.u.plain").quiesce().await;
     run(&mut rig, "insert into u values (1, 'hidden')").await;
-    super::assert_no_leak(&rig, "the remedy");
-    assert!(!rig.warnings().contains("computed from"), "{}", rig.warnings());
+    assert!(rig.warnings().contains("public.u.plain"), "{}", rig.warnings());
+    // The column keeps its values when it becomes an ordinary one.
+    run(&mut rig, "alter table u alter plain drop expression;; update u set id = 2").await;
+    super::assert_no_leak(&rig, "");
+    assert_eq!(super::ids(&rig, "cu"), [1, 2]);
 }

@@ -1,0 +1,260 @@
+//! Finds the table version of a relation's rows, and announces a new one before the first of them.
+
+use std::sync::Arc;
+
+use highwater_cdc::Op;
+use highwater_cdc::columns::ColumnName;
+use highwater_cdc::schema::{At, Dialect, ObservedColumns, SchemaChange};
+use highwater_connector::{ConnectorError, Parent, SourceItem, TableDescription};
+
+use super::{EventBuilder, partial, undescribed};
+use crate::changes::relations::KnownRelation;
+use crate::offset::lsn::Lsn;
+use crate::offset::xid::{Commit, precedes};
+use crate::output::delivery::Delivery;
+use crate::output::describe::{Moment, Shape, Version, unproven_cause};
+use crate::pgoutput::{Cell, Relation, ReplicaIdentity, Tuple};
+use crate::schema::identity::{Evidence, dropped_ids, root_of};
+use crate::schema::relation::{flags_key, lacks_generated_key, observed};
+use crate::schema::table_schema::{Definition, Table, TableFacts};
+use crate::tracking::state::{TableState, UsedLabel};
+
+/// The stored descriptions that bear on one event.
+struct Stored {
+    /// The description that consumers have before the event.
+    previous: Option<Arc<TableDescription>>,
+    /// The description that an earlier run began at the event.
+    begun: Option<Arc<TableDescription>>,
+    /// Whether release 0.2.0 began one there.
+    is_released: bool,
+    /// Whether an earlier run delivered the event. Its decisions must then be repeated, although
+    /// the catalog has moved on, or the rest of the transaction would be numbered differently.
+    is_replayed: bool,
+}
+
+impl EventBuilder {
+    /// Finds the table's current version. A new version is described first, and on a trail a DDL
+    /// record announces it.
+    pub(super) fn resolve(
+        &mut self,
+        oid: u32,
+        lsn: Lsn,
+        out: &mut Vec<SourceItem>,
+    ) -> Result<Arc<Table>, ConnectorError> {
+        let (Some(open), Some(known)) = (&self.open, self.relations.get(&oid)) else {
+            return Err(undescribed(oid));
+        };
+        let (commit, at, delivery) =
+            (open.commit(), (&*open.position, open.index), &mut self.delivery);
+        let KnownRelation { relation, name, facts, .. } = known;
+        // A table that cannot have its topic must leave no description, which a restart would trust.
+        delivery.output.topic(name)?;
+        let stored = Stored::find(delivery, known, at, open.index < open.skip);
+        let Key { columns: key, pending: key_pending } = key(delivery, known, &stored, commit);
+        let mut table_facts = facts.table.clone();
+        table_facts.key = key.clone().filter(|_| !flags_key(relation)).unwrap_or(table_facts.key);
+        table_facts.lineage = known.lineage.clone();
+        table_facts.lacks_key = match facts.exists {
+            true => lacks_generated_key(relation, facts),
+            false => delivery.tracker.table(oid).is_some_and(TableState::lacks_key),
+        };
+        let columns = observed(relation, facts, key.as_deref(), &self.domains);
+        let (shape, unproven) = identify(delivery, known, &stored, columns, &table_facts, at);
+        let Version { resolved, rules, doubt } = delivery.resolve(shape, at);
+        let description = &resolved.description;
+        let definition = Definition {
+            name,
+            description,
+            relation: Some(relation),
+            facts: &table_facts,
+            rules: &rules,
+        };
+        let mut table = delivery.output.table(definition)?;
+        table.has_narrow_partition = known.has_narrow_partition;
+        table.enums = table.enum_columns(relation, &facts.enums);
+        let doubt = doubt.or(unproven.map(|column| unproven_cause(&column)));
+        if let Some(cause) = doubt.filter(|_| facts.exists || facts.is_being_altered) {
+            delivery.tracker.note_doubt(oid, Some(commit), cause);
+            self.wants_survey = true;
+        }
+        if resolved.fresh || resolved.before.is_some() {
+            let root = root_of(description).unwrap_or(oid);
+            delivery.described.note(oid, root, &Moment::Commit(commit));
+        }
+        let change = resolved.change.as_ref().filter(|change| {
+            delivery.is_announced(oid, change) && stored.is_event(relation, change)
+        });
+        let position = partial(open.commit_lsn, open.index.max(open.skip));
+        if resolved.fresh {
+            // The held record goes first, or the description's position would cover it unwritten.
+            self.release(out);
+            self.open.iter_mut().for_each(|open| open.has_records = true);
+            let position = self.delivery.tracker.position((self.floor(), position));
+            out.push(SourceItem::Record(self.delivery.output.description(description, position)));
+        }
+        let table = Arc::new(table);
+        if let Some(known) = self.relations.get_mut(&oid) {
+            (known.table, known.key_pending) = (Some(Arc::clone(&table)), key_pending);
+        }
+        if let Some(change) = change {
+            let statement = &change.statement(Dialect::Postgres);
+            let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
+            self.emit(&table, Ok(op), lsn, out)?;
+        }
+        Ok(table)
+    }
+
+    /// Notes the enum labels of a new row that the table's changes have not carried before.
+    pub(super) fn note_labels(&mut self, oid: u32, table: &Table, row: &Tuple, commit: Commit) {
+        for (index, enum_type) in &table.enums {
+            let Some(Cell::Text(text)) = row.0.get(*index) else { continue };
+            let noted = self.labels.entry((oid, enum_type.oid)).or_default();
+            enum_type.labels(&String::from_utf8_lossy(text), |label| {
+                if !noted.contains(label) {
+                    noted.insert(label.to_owned());
+                    let used =
+                        UsedLabel { type_oid: enum_type.oid, label: label.to_owned(), commit };
+                    self.delivery.tracker.note_label(oid, used);
+                }
+            });
+        }
+    }
+}
+
+impl Stored {
+    fn find(delivery: &Delivery, known: &KnownRelation, at: At<'_>, is_covered: bool) -> Self {
+        let (history, id) =
+            (&delivery.output.history, delivery.tracker.table_id(known.relation.oid));
+        let here: Vec<_> = history.beginning(&known.name.to_string(), at).collect();
+        let begun = here.iter().rfind(|stored| stored.identity.id.as_ref() == Some(&id));
+        let is_before_end = delivery
+            .trail_end
+            .as_ref()
+            .is_some_and(|(position, index)| at < (position.as_str(), *index));
+        let has_later =
+            history.by_id(&id).is_some_and(|it| at < (&*it.from_position, it.from_index));
+        Self {
+            previous: delivery.previous(known.relation.oid, &known.name, at),
+            begun: begun.map(|stored| Arc::clone(stored)),
+            is_released: here.iter().any(|stored| stored.identity.id.is_none()),
+            is_replayed: is_covered || is_before_end || has_later,
+        }
+    }
+
+    /// Returns the description that an earlier run used for a relation at this event.
+    fn repeated(&self, known: &KnownRelation) -> Option<&TableDescription> {
+        let used =
+            self.begun.as_deref().or(self.previous.as_deref().filter(|_| self.is_replayed))?;
+        let names = known.relation.columns.iter().map(|column| &column.name);
+        let is_same = used.table == known.name.to_string()
+            && used.columns.iter().map(|column| &column.name).eq(names);
+        Some(used).filter(|used| is_same && used.identity.id.is_some())
+    }
+
+    /// Returns true if a change counts as an event of its transaction.
+    fn is_event(&self, relation: &Relation, change: &SchemaChange) -> bool {
+        let previous = self.previous.as_ref().filter(|previous| previous.table == change.table);
+        let has_same_columns = previous.is_some_and(|previous| {
+            let [old, new] = [&previous.columns, &change.columns]
+                .map(|columns| columns.iter().map(|column| (&column.name, &column.type_id)));
+            old.eq(new)
+        });
+        // A key from the current catalog may differ after a restart, so it must not produce an event.
+        let is_catalog_key = !flags_key(relation)
+            && matches!(
+                change.actions[..],
+                [highwater_cdc::schema::SchemaAction::KeyChanged { .. }]
+            );
+        match self.is_released {
+            // Release 0.2.0 announced only changed columns and keys.
+            true => previous.is_some() && (flags_key(relation) || !has_same_columns),
+            false => !is_catalog_key && (self.begun.is_some() || !self.is_replayed),
+        }
+    }
+}
+
+/// The key of a table whose Relation message flags none.
+struct Key {
+    columns: Option<Vec<String>>,
+    /// The transaction from which the catalog's key applies, if an older key is used until then.
+    pending: Option<u32>,
+}
+
+/// Under `REPLICA IDENTITY FULL` the key comes from the current catalog. A transaction that predates
+/// a new key keeps the old key.
+fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Commit) -> Key {
+    let KnownRelation { relation, facts, .. } = known;
+    let has_new_key = delivery.tracker.checked(relation.oid).is_some_and(|state| {
+        let mut key = state.key_names();
+        key.clone().count() != facts.key.len() || !key.all(|name| facts.key.contains(name))
+    });
+    let pending = facts
+        .key_version
+        .filter(|xid| !flags_key(relation) && has_new_key && precedes(commit.xid, *xid));
+    let is_usable = facts.exists
+        && facts.key.iter().all(|key| relation.columns.iter().any(|column| column.name == *key));
+    let old_key =
+        |previous: &Arc<TableDescription>| previous.key_columns().map(str::to_owned).collect();
+    let columns = match is_usable && pending.is_none() {
+        true => Some(facts.key.clone()),
+        false => stored.begun.as_ref().or(stored.previous.as_ref()).map(old_key),
+    };
+    Key { columns, pending }
+}
+
+/// Returns the parents of a relation's table. A parent keeps the name that consumers know, because
+/// the stream does not show its rename, and the cached facts may be older than the last check.
+fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<Parent> {
+    let (prefix, facts) = (&delivery.tracker.header().id_prefix, &known.facts.table);
+    let previous = stored.previous.as_ref().map(|previous| &previous.identity.parents);
+    if !known.facts.exists {
+        let state = delivery.tracker.table(known.relation.oid).filter(|state| state.is_output());
+        let checked = state.map(|state| prefix.parents(&state.ancestor_names(), &state.places));
+        return previous.cloned().or(checked).unwrap_or_default();
+    }
+    let mut parents = prefix.parents(&facts.lineage.ancestors, &facts.places);
+    for parent in &mut parents {
+        if let Some(described) = previous.into_iter().flatten().find(|it| it.id == parent.id) {
+            parent.table.clone_from(&described.table);
+        }
+    }
+    parents
+}
+
+/// Gives ids to a relation's columns. Also returns a column whose identity is not proved.
+fn identify<'a>(
+    delivery: &Delivery,
+    known: &'a KnownRelation,
+    stored: &Stored,
+    mut observed: ObservedColumns,
+    table_facts: &'a TableFacts,
+    at: At<'_>,
+) -> (Shape<'a>, Option<String>) {
+    let (KnownRelation { relation, name, facts, .. }, tracker) = (known, &delivery.tracker);
+    let (oid, previous) = (relation.oid, stored.previous.as_deref());
+    observed.identity.parents = parents(delivery, known, stored);
+    let top = observed.identity.parents.last().and_then(|root| root.id.as_deref());
+    let root = tracker.header().id_prefix.oid(top).unwrap_or(oid);
+    let is_key_settled = relation.identity == ReplicaIdentity::Default
+        && relation.columns.iter().any(|column| column.key)
+        && facts.key_version.is_some_and(|xid| tracker.precedes_check(xid));
+    let evidence = Evidence {
+        relation,
+        facts,
+        root,
+        checked: tracker.checked(oid),
+        previous,
+        is_previous_proved: tracker.table(oid).is_none_or(|state| state.doubt.is_none()),
+        is_key_settled,
+        has_column_rules: !delivery.output.settings.options.columns.is_empty(),
+        at,
+    };
+    let identified = evidence.identify();
+    let mut origins: Vec<ColumnName> = identified.columns;
+    observed.identity.dropped_columns = dropped_ids(root, &identified.dropped, previous, &origins);
+    if let Some(used) = stored.repeated(known) {
+        observed.identity = used.identity.clone();
+        origins.iter_mut().zip(&used.columns).for_each(|(origin, it)| origin.id.clone_from(&it.id));
+    }
+    (Shape { oid, name, observed, origins, facts: table_facts }, identified.unproven)
+}

@@ -1,0 +1,284 @@
+//! Turns a table's columns into a stored description with ids, and announces the change (rules R4,
+//! R9 and R10).
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use highwater_cdc::Op;
+use highwater_cdc::columns::{ColumnName, ColumnRules, Followed, SourceTable};
+use highwater_cdc::encode::json_type;
+use highwater_cdc::schema::{
+    At, Dialect, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaChange,
+};
+use highwater_connector::{ConnectorError, SourceItem, TableDescription};
+
+use super::delivery::{Delivery, Stamp};
+use crate::catalog::rows::{Layout, Target};
+use crate::name::TableName;
+use crate::offset::xid::{Commit, Visibility};
+use crate::schema::column_type::has_same_text;
+use crate::schema::identity::{column_id, dropped_ids, root_of, unproven_id};
+use crate::schema::lineage::rule_names;
+use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, restricting};
+
+/// A table as the stream or the catalog shows it.
+#[derive(Debug)]
+pub(crate) struct Shape<'a> {
+    pub(crate) oid: u32,
+    pub(crate) name: &'a TableName,
+    /// The columns and the identity. [`Delivery::resolve`] sets the table's id and hidden columns.
+    pub(crate) observed: ObservedColumns,
+    /// The id of each observed column, with the columns whose values it may hold.
+    pub(crate) origins: Vec<ColumnName>,
+    pub(crate) facts: &'a TableFacts,
+}
+
+/// The description that applies to a [`Shape`].
+#[derive(Debug)]
+pub(crate) struct Version {
+    pub(crate) resolved: Resolved,
+    /// The column rules for this description.
+    pub(crate) rules: ColumnRules,
+    /// The reason to read the table again, if the change leaves consumers with wrong values.
+    pub(crate) doubt: Option<String>,
+}
+
+/// The moment of the source that a table's newest description reflects.
+#[derive(Clone, Debug)]
+pub(crate) enum Moment {
+    Commit(Commit),
+    Query(Visibility),
+}
+
+/// The facts about this run's descriptions that the schema topic does not hold.
+#[derive(Debug, Default)]
+pub(crate) struct Described {
+    /// The tables that changed since the last catalog check, and the roots of their partition trees.
+    moments: HashMap<u32, Moment>,
+    /// The warnings about columns that are hidden although no rule names them.
+    pub(crate) warnings: BTreeMap<u32, Vec<String>>,
+}
+
+impl Described {
+    /// Notes that the table `oid`, in the partition tree of `root`, has a new description.
+    pub(crate) fn note(&mut self, oid: u32, root: u32, moment: &Moment) {
+        self.moments.extend([oid, root].map(|oid| (oid, moment.clone())));
+    }
+
+    /// Returns true if a table's description is newer than a query. Describing the table from that
+    /// query would undo a change.
+    pub(crate) fn is_after(&self, oid: u32, query: &Visibility) -> bool {
+        self.moments.get(&oid).is_some_and(|moment| !moment.is_in(query))
+    }
+
+    /// Forgets the moments that a catalog check contains.
+    pub(super) fn forget(&mut self, check: &Visibility) {
+        self.moments.retain(|_, moment| !moment.is_in(check));
+    }
+}
+
+impl Moment {
+    fn is_in(&self, query: &Visibility) -> bool {
+        match self {
+            Self::Commit(commit) => query.sees(*commit),
+            Self::Query(other) => query.includes(other),
+        }
+    }
+}
+
+impl Delivery {
+    /// Returns the description of the table `oid` that consumers have just before `at`.
+    pub(crate) fn previous(
+        &self,
+        oid: u32,
+        name: &TableName,
+        at: At<'_>,
+    ) -> Option<Arc<TableDescription>> {
+        self.output.history.previous(&name.to_string(), Some(&self.tracker.table_id(oid)), at)
+    }
+
+    /// Applies the column rules to a table, with the memory of what they hid before.
+    pub(super) fn follow(&self, shape: &mut Shape<'_>, at: At<'_>) -> Followed {
+        let rules = &self.output.settings.options.columns;
+        let Shape { oid, name, observed, origins, facts } = shape;
+        observed.identity.id = Some(self.tracker.table_id(*oid));
+        let table = SourceTable {
+            table: &name.to_string(),
+            names: &rule_names(name, &facts.lineage.ancestors),
+            related: &restricting(rules, &facts.lineage, &observed.columns),
+            identity: &observed.identity,
+            columns: origins,
+        };
+        rules.follow(&self.output.history, &table, at)
+    }
+
+    /// Finds or creates the description of a table at a position and event index.
+    pub(crate) fn resolve(&mut self, mut shape: Shape<'_>, at: At<'_>) -> Version {
+        let Followed { rules, hidden, warnings, revealed } = self.follow(&mut shape, at);
+        let Shape { oid, name, mut observed, origins, facts } = shape;
+        observed.identity.hidden = hidden;
+        for (column, origin) in observed.columns.iter_mut().zip(origins) {
+            column.id = origin.id;
+            let known = facts.columns.get(&column.name);
+            if let (Some(modes), Some(known)) = (&self.output.modes, known) {
+                column.json_type = json_type(&known.logical_type(), Some(modes)).to_owned();
+                column.key = facts.key.contains(&column.name);
+                observed.keys_certain = false;
+            }
+            column.key &= !facts.lacks_key;
+        }
+        let mut resolved = self.output.history.resolve(&name.to_string(), observed, at);
+        pair_by_name_across_trees(&mut resolved);
+        let doubt = revealed.first().map(|column| revealed_cause(column));
+        let doubt = doubt.or_else(|| doubt_about(&resolved));
+        self.warn_about_columns(oid, warnings);
+        Version { resolved, rules, doubt }
+    }
+
+    pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: Vec<String>) {
+        let known = self.described.warnings.remove(&oid).unwrap_or_default();
+        for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
+            tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{warning}");
+        }
+        self.described.warnings.extend((!warnings.is_empty()).then_some((oid, warnings)));
+    }
+
+    /// Returns the version of a table that a snapshot reads, and appends the records of a new one.
+    /// `replaces` is true if the snapshot is about to replace all rows that consumers have.
+    ///
+    /// # Errors
+    /// When the table cannot have its topic or its key.
+    pub(crate) fn describe(
+        &mut self,
+        target: &Target,
+        layout: &Layout,
+        stamp: &Stamp,
+        replaces: bool,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<Table, ConnectorError> {
+        let Target { oid, name, .. } = target;
+        let lineage = self.tracker.with_former_parents(&layout.facts.lineage);
+        let facts = &TableFacts { lineage, ..layout.facts.clone() };
+        let position = stamp.just_before();
+        let at = (&*position, self.index);
+        let root = facts.root(*oid);
+        let id = |column: &CatalogColumn| match column.root_number {
+            Some(number) => column_id(root, number),
+            None => unproven_id(root, &column.name, at),
+        };
+        let origin = |name: &String| {
+            let column = facts.attributes.iter().find(|column| column.name == *name);
+            let sources = column.map_or(&[][..], |column| &column.computed_from);
+            let sources = facts.attributes.iter().filter(|other| sources.contains(&other.number));
+            ColumnName {
+                id: column.map(id),
+                name: name.clone(),
+                computed_from: sources.map(id).collect(),
+                ..ColumnName::default()
+            }
+        };
+        let origins: Vec<_> = layout.columns.iter().map(|column| origin(&column.name)).collect();
+        let mut observed = ObservedColumns {
+            columns: layout.columns.clone(),
+            keys_certain: true,
+            nulls_certain: true,
+            ..ObservedColumns::default()
+        };
+        let previous = self.previous(*oid, name, at);
+        observed.identity.parents =
+            self.tracker.header().id_prefix.parents(&facts.lineage.ancestors, &facts.places);
+        observed.identity.dropped_columns =
+            dropped_ids(root, &facts.dropped, previous.as_deref(), &origins);
+        let Version { resolved, rules, doubt } =
+            self.resolve(Shape { oid: *oid, name, observed, origins, facts }, at);
+        let description = &resolved.description;
+        let table = self.output.table(Definition {
+            name,
+            description,
+            relation: None,
+            facts,
+            rules: &rules,
+        })?;
+        if let Some(cause) = doubt.filter(|_| !replaces) {
+            self.tracker.note_doubt(*oid, None, cause);
+        }
+        self.announce(*oid, &resolved, stamp, items)?;
+        Ok(table)
+    }
+
+    /// Returns true if a change is written as a `ddl` record. The first description of a table that
+    /// existed at the first start is not a change.
+    pub(crate) fn is_announced(&self, oid: u32, change: &SchemaChange) -> bool {
+        let is_new = self.tracker.table(oid).is_some_and(|state| {
+            // Consumers that keep partitions together learn of an empty root only from this record.
+            state.is_announced
+                || self.output.settings.follows_ids && state.is_partitioned && !state.is_output()
+        });
+        !self.output.is_per_table() && (is_new || !change.is_creation())
+    }
+
+    /// Appends the `ddl` record and the description of a version that begins between transactions.
+    pub(super) fn announce(
+        &mut self,
+        oid: u32,
+        resolved: &Resolved,
+        stamp: &Stamp,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        let description = &resolved.description;
+        // The `ddl` record goes first. After a crash it is then repeated, not lost.
+        if let Some(change) = resolved.change.as_ref().filter(|it| self.is_announced(oid, it)) {
+            let (table, statement) =
+                (self.output.bare_table(description)?, &change.statement(Dialect::Postgres));
+            let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
+            self.emit(&table, Ok(op), stamp, items)?;
+        }
+        if resolved.fresh {
+            let position = self.tracker.position(self.at);
+            items.push(SourceItem::Record(self.output.description(description, position)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the cause of a second read after a column rule was removed.
+pub(super) fn revealed_cause(column: &str) -> String {
+    format!("changed: column {column} is no longer hidden")
+}
+
+/// Recomputes the change of a table that joined or left a partition tree. All its column ids change
+/// with its root, although the columns stay.
+fn pair_by_name_across_trees(resolved: &mut Resolved) {
+    let (after, Some(before)) = (&resolved.description, &resolved.before) else { return };
+    if before.identity.id != after.identity.id || root_of(before) == root_of(after) {
+        return;
+    }
+    let mut before = TableDescription::clone(before);
+    before.columns.iter_mut().for_each(|column| column.id = None);
+    resolved.change = SchemaChange::between(Some(&before), after);
+}
+
+/// Returns the cause if a change leaves consumers with values that the source does not have.
+fn doubt_about(resolved: &Resolved) -> Option<String> {
+    let before = resolved.before.as_ref()?;
+    let type_oid = |description: &TableDescription, id: &Option<String>| {
+        let column = description.columns.iter().find(|column| column.id == *id)?;
+        column.type_id.split(':').next()?.parse::<u32>().ok()
+    };
+    resolved.change.as_ref()?.actions.iter().find_map(|action| match action {
+        SchemaAction::ColumnRemoved { name, reason: RemovalReason::Unproven, .. } => {
+            Some(unproven_cause(name))
+        }
+        SchemaAction::ColumnRetyped { id, name, .. } => {
+            let types = type_oid(before, id).zip(type_oid(&resolved.description, id));
+            (!types.is_some_and(|(from, to)| has_same_text(from, to)))
+                .then(|| format!("changed: column {name} has a different type"))
+        }
+        _ => None,
+    })
+}
+
+/// Returns the cause of a second read after a change that the catalog cannot explain.
+pub(crate) fn unproven_cause(column: &str) -> String {
+    format!("changed: the catalog does not prove whether column {column} was renamed or replaced")
+}

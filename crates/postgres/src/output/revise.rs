@@ -1,0 +1,440 @@
+//! Describes tables from the catalog: at a start, and at each check for changes that no row followed.
+
+use std::sync::Arc;
+
+use highwater_cdc::columns::ColumnName;
+use highwater_cdc::schema::{At, CHANGES_REPLACED, ObservedColumns, Resolved, SchemaAction};
+use highwater_cdc::{Op, SnapshotMark};
+use highwater_connector::{
+    Bounds, ConnectorError, Parent, SourceItem, TableDescription, TableIdentity,
+};
+
+use super::delivery::{Delivery, Stamp};
+use super::describe::{Shape, revealed_cause, unproven_cause};
+use super::now_us;
+use crate::inventory::{Inventory, Table};
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
+use crate::schema::checked::{CheckedColumns, number_released};
+use crate::schema::identity::dropped_ids;
+use crate::schema::table_schema::TableFacts;
+use crate::tracking::state::TableState;
+
+/// The order in which consumers receive the changes of one check.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Order {
+    /// A dropped table frees its name first.
+    Drop,
+    Alteration,
+    /// A partition's bounds name the columns as they are after the alterations.
+    Departure,
+}
+
+/// The new descriptions of one check, which are in the history but not yet in the log.
+#[derive(Debug)]
+pub(crate) struct Revision<'a> {
+    inventory: &'a Inventory,
+    stamp: Stamp,
+    position: String,
+    versions: Vec<(u32, Resolved)>,
+    /// Whether consumers have rows that a change can leave wrong.
+    has_consumers: bool,
+}
+
+impl<'a> Revision<'a> {
+    /// Begins a revision whose descriptions apply to the commits from `at` on.
+    pub(crate) fn new(inventory: &'a Inventory, at: Lsn, has_consumers: bool) -> Self {
+        let stamp = Stamp::new(at, now_us(), SnapshotMark::True);
+        let position = stamp.just_before();
+        Self { inventory, stamp, position, versions: Vec::new(), has_consumers }
+    }
+
+    /// Returns the OIDs of the tables that have a new description.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = u32> {
+        self.versions.iter().map(|(oid, _)| *oid)
+    }
+}
+
+impl Delivery {
+    /// Brings the descriptions that consumers have up to the inventory. Call this before the
+    /// comparison, which needs the doubts that it notes.
+    pub(crate) fn revise(&mut self, revision: &mut Revision<'_>) {
+        let (inventory, prefix) = (revision.inventory, self.tracker.header().id_prefix.clone());
+        self.described.forget(&inventory.visibility);
+        self.describe_departing(revision);
+        let mut due = Vec::new();
+        for before in self.output.history.current() {
+            let Some(oid) = prefix.oid(before.identity.id.as_deref()) else { continue };
+            let table = inventory.tables.get(&oid);
+            let root = table.filter(|table| self.has_columns(inventory, table));
+            let mut tree = [oid].into_iter().chain(root.map(|table| inventory.root(table).oid));
+            if tree.any(|oid| self.described.is_after(oid, &inventory.visibility)) {
+                continue;
+            }
+            let parent =
+                before.identity.parents.first().and_then(|it| prefix.oid(it.id.as_deref()));
+            let order = match table.map(|table| table.parent.map(|(parent, _)| parent)) {
+                None if parent.is_none() => Order::Drop,
+                Some(now) if now == parent || parent.is_none() => Order::Alteration,
+                _ => Order::Departure,
+            };
+            due.push((order, oid, before));
+        }
+        due.sort_by_key(|(order, ..)| *order);
+        for (order, oid, before) in due {
+            if order == Order::Departure {
+                self.rename_bounds(revision, oid, &before);
+            }
+            match inventory.tables.get(&oid) {
+                Some(table) if self.has_columns(inventory, table) => {
+                    self.describe_checked(revision, table, Some(&before));
+                }
+                Some(table) => self.describe_place(revision, table, Some(&before)),
+                None => self.describe_drop(revision, oid, &before),
+            }
+        }
+    }
+
+    /// Describes the tables that have no description yet, if consumers or column rules need one.
+    /// `is_read` reports whether a snapshot of a name follows, which then announces the table.
+    pub(crate) fn introduce(
+        &mut self,
+        revision: &mut Revision<'_>,
+        is_read: impl Fn(&TableName) -> bool,
+    ) {
+        let (inventory, settings) = (revision.inventory, Arc::clone(&self.output.settings));
+        let mut new: Vec<&Table> = inventory.captured().collect();
+        new.retain(|table| self.output.history.by_id(&self.tracker.table_id(table.oid)).is_none());
+        new.sort_by_key(|table| inventory.lineage(table).count());
+        for table in new {
+            let Some(state) = self.tracker.checked(table.oid) else { continue };
+            let is_wanted = !settings.is_per_table()
+                && (state.is_announced || self.is_merged_root(inventory, table))
+                && !is_read(&table.name);
+            if !self.has_columns(inventory, table) {
+                if is_wanted && state.is_under_root() {
+                    self.describe_place(revision, table, None);
+                }
+            } else if is_wanted || self.hides_columns(revision, table) {
+                self.describe_checked(revision, table, None);
+            }
+        }
+    }
+
+    /// Gives ids to the descriptions of release 0.2.0, and applies changed column rules to the stored
+    /// descriptions. The stream may be far behind the inventory, so their columns stay as they are.
+    pub(crate) fn refresh(&mut self, revision: &mut Revision<'_>) {
+        let (inventory, position) = (revision.inventory, revision.position.clone());
+        let has_rules = !self.output.settings.options.columns.is_empty();
+        let outputs =
+            self.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
+        let outputs: Vec<_> = outputs.map(|(oid, state)| (oid, state.clone())).collect();
+        for (oid, state) in outputs {
+            // A description of release 0.2.0 can begin after the stored position.
+            let released = self.output.history.newest(&state.name.to_string());
+            let released = released.filter(|newest| newest.identity.id.is_none());
+            let after_released =
+                released.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
+            let at = after_released.unwrap_or_default().max((&*position, self.index));
+            let table = inventory.tables.get(&oid);
+            let stored = self.previous(oid, &state.name, at);
+            let before = match (&stored, table) {
+                (Some(stored), _) => TableDescription::clone(stored),
+                (None, Some(table)) if has_rules => {
+                    CheckedColumns::as_stored(inventory, table, &state)
+                }
+                _ => continue,
+            };
+            let name = before.table.parse().unwrap_or_else(|_| state.name.clone());
+            let mut origins: Vec<ColumnName> = before.columns.iter().map(origin).collect();
+            let mut identity = before.identity.clone();
+            if identity.id.is_none() {
+                let unproven = number_released(&mut origins, oid, &state, inventory, at);
+                unproven
+                    .iter()
+                    .for_each(|it| self.tracker.note_doubt(oid, None, unproven_cause(it)));
+                identity.parents = table.map(|it| self.parents(inventory, it)).unwrap_or_default();
+            } else if !has_rules && identity.hidden.is_empty() {
+                continue;
+            }
+            let mut lineage = table.map(|table| inventory.rule_lineage(table)).unwrap_or_default();
+            lineage
+                .related
+                .extend(std::mem::replace(&mut lineage.ancestors, state.ancestor_names()));
+            let lineage = self.tracker.with_former_parents(&lineage);
+            let facts = &TableFacts { lineage, ..TableFacts::default() };
+            let columns = before.columns;
+            let observed =
+                ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+            let mut shape = Shape { oid, name: &name, observed, origins, facts };
+            let followed = self.follow(&mut shape, at);
+            // The new description would forget the rule, so the doubt must be stored before it.
+            if let Some(column) = followed.revealed.first() {
+                self.tracker.note_doubt(oid, None, revealed_cause(column));
+            } else if stored.is_some()
+                || !followed.hidden.is_empty() && self.output.topic(&name).is_ok()
+            {
+                self.add_version(revision, shape, at);
+            }
+        }
+    }
+
+    /// Appends the records of a revision. They precede the state that the comparison produced, so
+    /// that a crash cannot lose them.
+    ///
+    /// # Errors
+    /// When a record cannot be built.
+    pub(crate) fn write_revision(
+        &mut self,
+        revision: &Revision<'_>,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        let mut versions = revision.versions.iter();
+        versions
+            .try_for_each(|(oid, resolved)| self.announce(*oid, resolved, &revision.stamp, items))
+    }
+
+    /// Tells a trail's consumers that a snapshot of a table replaces changes that they do not get.
+    ///
+    /// # Errors
+    /// When the record cannot be built.
+    pub(crate) fn report_omission(
+        &mut self,
+        name: &TableName,
+        reason: &str,
+        at: Lsn,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        let Some(description) = self.newest(name) else { return Ok(()) };
+        let what = format!("{reason}; a snapshot replaces the changes that were not delivered");
+        if !self.output.is_per_table() {
+            let (table, op) = (
+                self.output.bare_table(&description)?,
+                Op::Gap { code: CHANGES_REPLACED, what: &what },
+            );
+            self.emit(&table, Ok(op), &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
+        }
+        tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
+        self.note(what);
+        Ok(())
+    }
+
+    /// Returns the newest description of the table that has a name, or else of the last that had it.
+    pub(crate) fn newest(&self, name: &TableName) -> Option<Arc<TableDescription>> {
+        let (history, text) = (&self.output.history, name.to_string());
+        let mut outputs =
+            self.tracker.tables().filter(|(_, it)| it.is_output() && it.name == *name);
+        let own = outputs.find_map(|(oid, _)| history.by_id(&self.tracker.table_id(oid)));
+        own.filter(|own| own.table == text).or_else(|| history.newest(&text))
+    }
+
+    /// Returns true if a table is the root under which consumers keep its partitions' rows.
+    fn is_merged_root(&self, inventory: &Inventory, table: &Table) -> bool {
+        self.output.settings.follows_ids
+            && table.is_captured
+            && table.partitioned
+            && table.parent.is_none()
+            && table.published.is_some()
+            && inventory.output_of(table).is_none()
+    }
+
+    /// Returns true if a table's descriptions list its columns.
+    fn has_columns(&self, inventory: &Inventory, table: &Table) -> bool {
+        inventory.output_of(table).is_some_and(|output| output.oid == table.oid)
+            || self.is_merged_root(inventory, table)
+    }
+
+    fn parents(&self, inventory: &Inventory, table: &Table) -> Vec<Parent> {
+        let prefix = &self.tracker.header().id_prefix;
+        prefix.parents(&inventory.ancestors(table), &inventory.places(table))
+    }
+
+    fn checked_facts(
+        &self,
+        inventory: &Inventory,
+        table: &Table,
+        columns: &CheckedColumns,
+    ) -> TableFacts {
+        let lineage = self.tracker.with_former_parents(&inventory.rule_lineage(table));
+        let facts = columns.facts(table, self.output.modes.is_some());
+        TableFacts { lineage, ..facts }
+    }
+
+    fn hides_columns(&self, revision: &Revision<'_>, table: &Table) -> bool {
+        if self.output.settings.options.columns.is_empty() {
+            return false;
+        }
+        let checked = CheckedColumns::of(revision.inventory, table);
+        let facts = &self.checked_facts(revision.inventory, table, &checked);
+        let observed = ObservedColumns { columns: checked.columns, ..ObservedColumns::default() };
+        let mut shape =
+            Shape { oid: table.oid, name: &table.name, observed, origins: checked.origins, facts };
+        !self.follow(&mut shape, (&revision.position, self.index)).hidden.is_empty()
+    }
+
+    fn describe_checked(
+        &mut self,
+        revision: &mut Revision<'_>,
+        table: &Table,
+        before: Option<&TableDescription>,
+    ) {
+        let (inventory, name) = (revision.inventory, &table.name);
+        let (checked, parents) =
+            (CheckedColumns::of(inventory, table), self.parents(inventory, table));
+        let is_current = |before: &TableDescription| {
+            before.table == name.to_string()
+                && before.identity.parents == parents
+                && checked.equal(before)
+        };
+        // A table that cannot have its topic must leave no description, which a restart would trust.
+        if before.is_some_and(is_current) || self.output.topic(name).is_err() {
+            return;
+        }
+        let facts = &self.checked_facts(inventory, table, &checked);
+        let CheckedColumns { columns, origins, dropped } = checked;
+        let dropped_columns = dropped_ids(inventory.root(table).oid, &dropped, before, &origins);
+        let identity = TableIdentity { parents, dropped_columns, ..TableIdentity::default() };
+        let observed =
+            ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+        let (shape, position) =
+            (Shape { oid: table.oid, name, observed, origins, facts }, revision.position.clone());
+        self.add_version(revision, shape, (&position, self.index));
+    }
+
+    fn add_version(&mut self, revision: &mut Revision<'_>, shape: Shape<'_>, at: At<'_>) {
+        let oid = shape.oid;
+        let version = self.resolve(shape, at);
+        if let Some(cause) = version.doubt.filter(|_| revision.has_consumers) {
+            self.tracker.note_doubt(oid, None, cause);
+        }
+        self.keep(revision, oid, version.resolved);
+    }
+
+    fn keep(&mut self, revision: &mut Revision<'_>, oid: u32, resolved: Resolved) {
+        if resolved.fresh || resolved.change.is_some() {
+            // A table's next description must begin after this one.
+            self.index += 1;
+            revision.versions.push((oid, resolved));
+        }
+    }
+
+    /// Returns true if consumers are told of removed tables and partitions. Where deletes are
+    /// skipped, they keep all rows.
+    fn reports_removals(&self) -> bool {
+        !self.output.settings.skipped.delete
+    }
+
+    fn describe_drop(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
+        self.warn_about_columns(oid, Vec::new());
+        if !self.reports_removals() {
+            return;
+        }
+        let (id, at) = (before.identity.id.as_deref(), (&*revision.position, self.index));
+        if let Some(resolved) = self.output.history.drop_table(&before.table, id, at) {
+            self.keep(revision, oid, resolved);
+        }
+    }
+
+    /// Describes the parents of a table whose rows do not carry its name. Under its root, a
+    /// partition is described without columns.
+    fn describe_place(
+        &mut self,
+        revision: &mut Revision<'_>,
+        table: &Table,
+        before: Option<&TableDescription>,
+    ) {
+        let mut place = before.cloned().unwrap_or_default();
+        place.identity.parents = self.parents(revision.inventory, table);
+        if revision.inventory.output_of(table).is_some() {
+            (place.table, place.columns) = (table.name.to_string(), Vec::new());
+        } else if before.is_none_or(|before| before.identity.parents.is_empty()) {
+            return;
+        }
+        if before != Some(&place) && self.reports_removals() && !self.output.is_per_table() {
+            self.add_place(revision, table.oid, place, true);
+        }
+    }
+
+    /// Adds a description that differs from the previous one only in the table's name and parents.
+    fn add_place(
+        &mut self,
+        revision: &mut Revision<'_>,
+        oid: u32,
+        place: TableDescription,
+        is_change: bool,
+    ) {
+        let TableDescription { table, columns, identity, .. } = place;
+        let identity = TableIdentity { id: Some(self.tracker.table_id(oid)), ..identity };
+        let observed =
+            ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+        let mut resolved =
+            self.output.history.resolve(&table, observed, (&revision.position, self.index));
+        resolved.change.take_if(|change| {
+            change.actions.retain(is_about_table);
+            !is_change || change.actions.is_empty()
+        });
+        self.keep(revision, oid, resolved);
+    }
+
+    /// Describes the last place of each partition that left its root without ever being described.
+    /// Its `ddl` record is the difference to that description.
+    fn describe_departing(&mut self, revision: &mut Revision<'_>) {
+        if self.output.is_per_table() || !self.reports_removals() {
+            return;
+        }
+        let (inventory, prefix) = (revision.inventory, &self.tracker.header().id_prefix);
+        let has_left = |(oid, old): &(u32, &TableState)| {
+            let root = old.published_as.filter(|_| old.first_seen.is_none() && !old.is_partitioned);
+            let parents = |table| inventory.places(table).into_iter().map(|place| place.parent);
+            let has_stayed = |table| parents(table).eq(old.places.iter().map(|place| place.parent));
+            root.is_some_and(|root| inventory.tables.contains_key(&root))
+                && !inventory.tables.get(oid).is_some_and(has_stayed)
+                && self.output.history.by_id(&prefix.table_id(*oid)).is_none()
+        };
+        let place = |(oid, old): (u32, &TableState)| {
+            let mut place = TableDescription { table: old.name.to_string(), ..Default::default() };
+            place.identity.parents = prefix.parents(&old.ancestor_names(), &old.places);
+            (oid, place)
+        };
+        let departing: Vec<_> = self.tracker.tables().filter(has_left).map(place).collect();
+        departing.into_iter().for_each(|(oid, place)| self.add_place(revision, oid, place, false));
+    }
+
+    /// Updates the names in the bounds of a partition that leaves, after its parents were altered.
+    fn rename_bounds(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
+        let mut place = before.clone();
+        for parent in &mut place.identity.parents {
+            let parent_oid = self.tracker.header().id_prefix.oid(parent.id.as_deref());
+            let Some(now) = parent_oid.and_then(|oid| revision.inventory.tables.get(&oid)) else {
+                continue;
+            };
+            parent.table = now.name.to_string();
+            match (&mut parent.bounds, now.partition_key.first()) {
+                (Some(Bounds::List { column, .. }), Some(name)) => column.clone_from(name),
+                (Some(Bounds::Range { columns, .. }), Some(_)) => {
+                    columns.clone_from(&now.partition_key)
+                }
+                _ => {}
+            }
+        }
+        if place != *before {
+            self.add_place(revision, oid, place, false);
+        }
+    }
+}
+
+fn origin(column: &highwater_connector::Column) -> ColumnName {
+    ColumnName { id: column.id.clone(), name: column.name.clone(), ..ColumnName::default() }
+}
+
+const fn is_about_table(action: &SchemaAction) -> bool {
+    matches!(
+        action,
+        SchemaAction::TableCreated
+            | SchemaAction::TableRenamed { .. }
+            | SchemaAction::TableReplaced { .. }
+            | SchemaAction::PartitionDetached { .. }
+            | SchemaAction::PartitionAttached
+            | SchemaAction::ParentRenamed { .. }
+    )
+}

@@ -1,0 +1,153 @@
+//! The columns of a table as a catalog check sees them, with their ids.
+
+use highwater_cdc::columns::ColumnName;
+use highwater_cdc::schema::At;
+use highwater_connector::{Column, TableDescription};
+
+use super::column_type::{ColumnFacts, json_type, type_id};
+use super::identity::{column_id, unproven_id};
+use super::table_schema::TableFacts;
+use crate::inventory::{Attribute, Inventory, Table};
+use crate::tracking::state::TableState;
+
+/// The published columns of a table in an inventory.
+#[derive(Debug)]
+pub(crate) struct CheckedColumns {
+    pub(crate) columns: Vec<Column>,
+    /// The id of each column, with the columns that it is computed from.
+    pub(crate) origins: Vec<ColumnName>,
+    /// The numbers of the dropped columns of the table's root.
+    pub(crate) dropped: Vec<i16>,
+}
+
+impl CheckedColumns {
+    pub(crate) fn of(inventory: &Inventory, table: &Table) -> Self {
+        let root = inventory.root(table);
+        let id = |column: &Attribute| column_id(root.oid, inventory.number_in_root(table, column));
+        let published = || table.columns.iter().filter(|column| inventory.publishes(table, column));
+        // Part of a key does not identify a row.
+        let has_key = table.key.iter().all(|name| published().any(|column| column.name == *name));
+        let column = |column: &Attribute| Column {
+            id: Some(id(column)),
+            name: column.name.clone(),
+            source_type: column.type_name.clone(),
+            json_type: json_type(column.base_type).to_owned(),
+            nullable: column.is_nullable,
+            key: has_key && table.key.contains(&column.name),
+            type_id: type_id(column.type_oid, column.type_modifier),
+        };
+        let origin = |column: &Attribute| {
+            let sources =
+                table.columns.iter().filter(|it| column.computed_from.contains(&it.number));
+            ColumnName {
+                id: Some(id(column)),
+                name: column.name.clone(),
+                computed_from: sources.map(id).collect(),
+                ..ColumnName::default()
+            }
+        };
+        let is_dropped = |number: &i16| root.columns.iter().all(|column| column.number != *number);
+        Self {
+            columns: published().map(column).collect(),
+            origins: published().map(origin).collect(),
+            dropped: (1..=root.last_column).filter(is_dropped).collect(),
+        }
+    }
+
+    /// Returns a description without ids of the columns that the stored state has, under their
+    /// stored names.
+    pub(crate) fn as_stored(
+        inventory: &Inventory,
+        table: &Table,
+        state: &TableState,
+    ) -> TableDescription {
+        let published = table.columns.iter().filter(|column| inventory.publishes(table, column));
+        let stored = |(attribute, column): (&Attribute, Column)| {
+            Some(Column { id: None, name: state.column(attribute.number)?.name.clone(), ..column })
+        };
+        let columns =
+            published.zip(Self::of(inventory, table).columns).filter_map(stored).collect();
+        TableDescription { table: state.name.to_string(), columns, ..TableDescription::default() }
+    }
+
+    /// Returns true if a description has these columns.
+    pub(crate) fn equal(&self, description: &TableDescription) -> bool {
+        let [own, described] = [&self.columns, &description.columns]
+            .map(|columns| columns.iter().map(|it| (&it.id, &it.name, &it.type_id, it.key)));
+        own.eq(described)
+    }
+
+    /// Returns the facts that decide a description's JSON types and key.
+    pub(crate) fn facts(&self, table: &Table, has_modes: bool) -> TableFacts {
+        let column = |column: &Attribute| {
+            let facts = ColumnFacts {
+                oid: column.base_type,
+                modifier: column.type_modifier,
+                money_scale: 2,
+                ..ColumnFacts::default()
+            };
+            (column.name.clone(), facts)
+        };
+        TableFacts {
+            columns: table.columns.iter().filter(|_| has_modes).map(column).collect(),
+            key: table.key.clone(),
+            lacks_key: self.columns.iter().all(|column| !column.key),
+            ..TableFacts::default()
+        }
+    }
+}
+
+/// Sets the ids of the columns of a description from release 0.2.0. That release stored each column's
+/// number with its names, in a state that may be older or newer than the description.
+///
+/// Returns a column that has no number, if it may live on under another name.
+pub(crate) fn number_released(
+    columns: &mut [ColumnName],
+    oid: u32,
+    state: &TableState,
+    inventory: &Inventory,
+    at: At<'_>,
+) -> Option<String> {
+    let table = inventory.tables.get(&oid);
+    let live = table.map_or(&[][..], |table| &table.columns);
+    let stored = |name: &str| state.columns.iter().find(|it| it.name == name).map(|it| it.number);
+    let former = |name: &str| {
+        let column = state.columns.iter().find(|it| it.former_name.as_deref() == Some(name));
+        column.map(|column| column.number)
+    };
+    let is_current = columns.iter().map(|it| &it.name).eq(state.columns.iter().map(|it| &it.name));
+    let mut numbers: Vec<Option<i16>> =
+        columns.iter().map(|column| former(&column.name).filter(|_| !is_current)).collect();
+    let in_catalog = |name: &str| live.iter().find(|it| it.name == name).map(|it| it.number);
+    for find in [&stored as &dyn Fn(&str) -> Option<i16>, &in_catalog] {
+        for (index, column) in columns.iter().enumerate() {
+            let free = find(&column.name).filter(|number| !numbers.contains(&Some(*number)));
+            numbers[index] = numbers[index].or(free);
+        }
+    }
+    if !numbers.iter().flatten().is_sorted() {
+        let is_in_place = |(index, number): (usize, &Option<i16>)| {
+            number.filter(|number| state.columns.get(index).is_some_and(|it| it.number == *number))
+        };
+        numbers = numbers.iter().enumerate().map(is_in_place).collect();
+    }
+    let root = table.map_or(oid, |table| inventory.root(table).oid);
+    let in_root = |number: i16| match (table, live.iter().find(|column| column.number == number)) {
+        (Some(table), Some(column)) => Some(inventory.number_in_root(table, column)),
+        _ => Some(number).filter(|_| root == oid),
+    };
+    for (column, number) in columns.iter_mut().zip(&numbers) {
+        column.id = Some(match number.and_then(in_root) {
+            Some(number) => column_id(root, number),
+            None => unproven_id(root, &column.name, at),
+        });
+    }
+    let may_be_renamed = |column: &Attribute| {
+        let stored = state.column(column.number);
+        !numbers.contains(&Some(column.number))
+            && (columns.iter().any(|described| described.name == column.name)
+                || stored.is_none_or(|it| it.former_name.is_some() || it.name != column.name))
+    };
+    let unnumbered = numbers.iter().position(Option::is_none).and_then(|index| columns.get(index));
+    unnumbered.filter(|_| live.iter().any(may_be_renamed)).map(|column| column.name.clone())
+}

@@ -1,0 +1,47 @@
+//! Finds the enum labels in a value, so that a later check can tell whether they were renamed.
+
+/// A column whose type is an enum, an array of one, or a domain over either.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct EnumType {
+    /// The OID of the enum itself.
+    pub(crate) oid: u32,
+    pub(crate) is_array: bool,
+}
+
+impl EnumType {
+    /// Passes each label in the text of a value to `take`.
+    pub(crate) fn labels(self, text: &str, mut take: impl FnMut(&str)) {
+        if !self.is_array {
+            return take(text);
+        }
+        // Explicit dimensions precede the first brace, as in `[0:1]={a,b}`.
+        let mut characters = text.chars().skip_while(|character| *character != '{');
+        let (mut label, mut is_open, mut is_quoted) = (String::new(), false, false);
+        while let Some(character) = characters.next() {
+            match character {
+                '\\' => label.extend(characters.next()),
+                '"' => (is_open, is_quoted) = (!is_open, true),
+                '{' | '}' | ',' if !is_open => {
+                    if std::mem::take(&mut is_quoted) || !["", "NULL"].contains(&&*label) {
+                        take(&label);
+                    }
+                    label.clear();
+                }
+                other => label.push(other),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_array_yields_its_labels_without_quotes_and_nulls() {
+        let mut labels = Vec::new();
+        let text = r#"[0:1][1:2]={{a,NULL},{"NULL","b\",{c}"}}"#;
+        EnumType { oid: 1, is_array: true }.labels(text, |label| labels.push(label.to_owned()));
+        assert_eq!(labels, ["a", "NULL", r#"b",{c}"#]);
+    }
+}

@@ -1,0 +1,120 @@
+//! Works out the column numbers (`attnum`) of a Relation message, which has only names.
+//!
+//! The message lists the columns that existed at the time of a change, in the order of their
+//! numbers. The catalog is newer, but it keeps dropped columns and never reuses a number. That
+//! leaves few ways to assign numbers to the message's columns, and usually only one.
+
+use crate::pgoutput::RelationColumn;
+
+/// The facts about one column number of the catalog at the time of the change.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Slot<'a> {
+    /// The name, if the column is known to have had it.
+    pub(super) name: Option<&'a str>,
+    /// Whether the column is known to have been in the replica identity.
+    pub(super) is_key: bool,
+    pub(super) presence: Presence,
+}
+
+/// Whether a message has a column that was added before the change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Presence {
+    /// The column is published and still exists.
+    #[default]
+    Certain,
+    /// The column was dropped at an unknown time, or may not have been published.
+    Possible,
+    /// The column was dropped before the change.
+    Never,
+}
+
+impl Slot<'_> {
+    fn fits(&self, column: &RelationColumn) -> bool {
+        self.presence != Presence::Never
+            && self.name.is_none_or(|name| name == column.name)
+            && (column.key || !self.is_key)
+    }
+}
+
+/// Returns, for each column, the indexes of the slots that it can be. The first `added` slots were
+/// added before the change. Returns `None` if no assignment fits.
+pub(super) fn candidates(
+    columns: &[RelationColumn],
+    slots: &[Slot<'_>],
+    added: usize,
+) -> Option<Vec<Vec<usize>>> {
+    let can_skip = |slot: usize| slots[slot].presence != Presence::Certain;
+    // `completes[column][slot]`: the columns from `column` on fit the slots from `slot` on.
+    let mut completes = vec![vec![false; slots.len() + 1]; columns.len() + 1];
+    completes[columns.len()][slots.len()] = true;
+    for column in (0..=columns.len()).rev() {
+        for slot in (0..slots.len()).rev() {
+            let is_taken = match columns.get(column) {
+                Some(next) => completes[column + 1][slot + 1] && slots[slot].fits(next),
+                // The remaining slots may have been added after the change.
+                None => slot >= added,
+            };
+            completes[column][slot] = is_taken || can_skip(slot) && completes[column][slot + 1];
+        }
+    }
+    let mut found: Vec<Vec<usize>> = Vec::with_capacity(columns.len());
+    for (index, column) in columns.iter().enumerate() {
+        let (mut possible, mut is_reached) = (Vec::new(), index == 0);
+        for slot in 0..slots.len() {
+            if is_reached && completes[index + 1][slot + 1] && slots[slot].fits(column) {
+                possible.push(slot);
+            }
+            let follows_previous = found.last().is_some_and(|previous| previous.contains(&slot));
+            is_reached = follows_previous || is_reached && can_skip(slot);
+        }
+        found.push(possible);
+    }
+    completes[0][0].then_some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses slots: `*` is a live column with an unknown name, `?` one that was dropped at an
+    /// unknown time, and `-` one that was dropped earlier. Any other word is a known name.
+    fn numbers(message: &str, catalog: &str, added: usize) -> Option<Vec<Vec<usize>>> {
+        let column = |name: &str| RelationColumn {
+            key: false,
+            name: name.to_owned(),
+            type_oid: 23,
+            type_modifier: -1,
+        };
+        let slot = |word| match word {
+            "*" => Slot::default(),
+            "?" => Slot { presence: Presence::Possible, ..Slot::default() },
+            "-" => Slot { presence: Presence::Never, ..Slot::default() },
+            name => Slot { name: Some(name), ..Slot::default() },
+        };
+        let columns: Vec<_> = message.split(' ').map(column).collect();
+        candidates(&columns, &catalog.split(' ').map(slot).collect::<Vec<_>>(), added)
+    }
+
+    #[test]
+    fn one_kind_of_change_has_one_mapping() {
+        let unique = |slots: &[usize]| Some(slots.iter().map(|slot| vec![*slot]).collect());
+        assert_eq!(numbers("id b a", "id * *", 3), unique(&[0, 1, 2]), "swapped names");
+        assert_eq!(numbers("id a", "id a * *", 2), unique(&[0, 1]), "before two additions");
+        assert_eq!(numbers("id a b", "id ? *", 3), unique(&[0, 1, 2]), "before a drop");
+        assert_eq!(numbers("id a", "id ? *", 3), unique(&[0, 2]), "after a drop and a rename");
+        assert_eq!(numbers("id a", "id - *", 2), unique(&[0, 2]), "a name that is used again");
+    }
+
+    #[test]
+    fn a_drop_and_an_addition_leave_only_the_last_columns_unproven() {
+        assert_eq!(numbers("id a", "id ? *", 2), Some(vec![vec![0], vec![1, 2]]));
+        let unchanged = numbers("id a b", "id ? b *", 3);
+        assert_eq!(unchanged, Some(vec![vec![0], vec![1], vec![2]]));
+    }
+
+    #[test]
+    fn a_message_that_contradicts_the_catalog_has_no_mapping() {
+        assert_eq!(numbers("id", "id a", 2), None);
+        assert_eq!(numbers("id a b", "id a", 2), None);
+    }
+}

@@ -1,0 +1,144 @@
+//! The place of a partition within its parents, and the parser of partition bounds.
+
+use highwater_connector::{Bounds, Limit};
+use serde::{Deserialize, Serialize};
+
+/// The place of a partition within one partitioned table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Place {
+    /// The OID of the partitioned table.
+    pub(crate) parent: u32,
+    /// `None` if the partition key is an expression, is hidden, or has no portable order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bounds: Option<Bounds>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_default: bool,
+}
+
+impl Place {
+    /// Parses the server's `FOR VALUES` clause. `key` is empty if the partition key is an expression,
+    /// or if another database could compare its values differently.
+    pub(crate) fn new(parent: u32, clause: &str, key: Vec<String>) -> Self {
+        Self { parent, bounds: bounds(clause, key), is_default: clause == "DEFAULT" }
+    }
+
+    /// Returns true if consumers can select the partition's rows by their values.
+    pub(crate) const fn is_selectable(&self) -> bool {
+        matches!(self.bounds, Some(Bounds::Range { .. } | Bounds::List { .. }))
+    }
+}
+
+/// A constant or a keyword in a `FOR VALUES` clause.
+enum Item {
+    Quoted(String),
+    Bare(String),
+}
+
+impl Item {
+    /// Returns the constant as the text that rows have.
+    fn text(self) -> String {
+        match self {
+            Self::Bare(word) if word == "true" => "t".to_owned(),
+            Self::Bare(word) if word == "false" => "f".to_owned(),
+            Self::Quoted(text) | Self::Bare(text) => text,
+        }
+    }
+
+    fn limit(self) -> Limit {
+        match self {
+            Self::Bare(word) if word == "MINVALUE" => Limit::Min,
+            Self::Bare(word) if word == "MAXVALUE" => Limit::Max,
+            constant => Limit::Value(constant.text()),
+        }
+    }
+
+    fn value(self) -> Option<String> {
+        match self {
+            Self::Bare(word) if word == "NULL" => None,
+            constant => Some(constant.text()),
+        }
+    }
+}
+
+fn bounds(clause: &str, key: Vec<String>) -> Option<Bounds> {
+    let column = key.first()?.clone();
+    if clause == "DEFAULT" {
+        return Some(Bounds::Default { columns: key });
+    }
+    if let Some(hash) = clause.strip_prefix("FOR VALUES WITH (modulus ") {
+        let (modulus, remainder) = hash.strip_suffix(')')?.split_once(", remainder ")?;
+        let (modulus, remainder) = (modulus.parse().ok()?, remainder.parse().ok()?);
+        return Some(Bounds::Hash { columns: key, modulus, remainder });
+    }
+    if let Some(list) = clause.strip_prefix("FOR VALUES IN (") {
+        let values = items(list)?.0.into_iter().map(Item::value).collect();
+        return Some(Bounds::List { column, values });
+    }
+    let (from, rest) = items(clause.strip_prefix("FOR VALUES FROM (")?)?;
+    let (to, _) = items(rest.strip_prefix(" TO (")?)?;
+    let [from, to] = [from, to].map(|limits| limits.into_iter().map(Item::limit).collect());
+    Some(Bounds::Range { columns: key, from, to })
+}
+
+/// Parses a list up to its closing parenthesis. Returns its items and the text after it.
+fn items(mut text: &str) -> Option<(Vec<Item>, &str)> {
+    let mut found = Vec::new();
+    loop {
+        let mut quoted: Vec<&str> = Vec::new();
+        // A doubled quote reads as two adjacent strings.
+        while let Some(inner) = text.strip_prefix('\'') {
+            let (part, rest) = inner.split_once('\'')?;
+            quoted.push(part);
+            text = rest;
+        }
+        let (word, rest) = text.split_at(text.find([',', ')'])?);
+        found.push(match (quoted.is_empty(), word) {
+            (true, word) => Item::Bare(word.to_owned()),
+            (false, "") => Item::Quoted(quoted.join("'")),
+            (false, _) => return None,
+        });
+        match rest.strip_prefix(", ") {
+            Some(next) => text = next,
+            None => return Some((found, rest.strip_prefix(')')?)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(clause: &str, key: &[&str]) -> Option<Bounds> {
+        Place::new(1, clause, key.iter().map(|name| (*name).to_owned()).collect()).bounds
+    }
+
+    #[test]
+    fn constants_become_the_text_of_rows() {
+        let values = [Some("a'), b"), None, Some("NULL"), Some(""), Some("t"), Some("7")];
+        let values = values.map(|value| value.map(str::to_owned)).to_vec();
+        assert_eq!(
+            parsed("FOR VALUES IN ('a''), b', NULL, 'NULL', '', true, 7)", &["k"]),
+            Some(Bounds::List { column: "k".to_owned(), values })
+        );
+        let value = |text: &str| Limit::Value(text.to_owned());
+        assert_eq!(
+            parsed("FOR VALUES FROM ('-1', MINVALUE) TO (5, MAXVALUE)", &["a", "b"]),
+            Some(Bounds::Range {
+                columns: vec!["a".to_owned(), "b".to_owned()],
+                from: vec![value("-1"), Limit::Min],
+                to: vec![value("5"), Limit::Max],
+            })
+        );
+    }
+
+    #[test]
+    fn other_partitions_cannot_be_selected_by_value() {
+        for clause in ["DEFAULT", "FOR VALUES WITH (modulus 2, remainder 0)"] {
+            let place = Place::new(1, clause, vec!["k".to_owned()]);
+            assert!(place.bounds.is_some() && !place.is_selectable(), "{clause}");
+        }
+        assert_eq!(parsed("FOR VALUES IN ('a", &["k"]), None);
+        assert_eq!(parsed("FOR VALUES IN (1)", &[]), None);
+    }
+}

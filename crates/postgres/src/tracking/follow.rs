@@ -1,0 +1,109 @@
+//! The comparison for consumers that follow ids (`consumers.follow.ids`).
+//!
+//! Such consumers apply a table's rename from its `ddl` record. They keep all partitions of a table
+//! together, and remove the rows of a partition that leaves by its bounds.
+
+use std::collections::HashSet;
+
+use super::Tracker;
+use super::compare::{Comparer, DriftKind};
+use super::state::{FirstSnapshot, Snapshots, TableState};
+use crate::inventory::Table;
+use crate::name::TableName;
+use crate::offset::lsn::Lsn;
+use crate::schema::partition::Place;
+
+impl Tracker {
+    /// Returns true if consumers can follow a table to a new `name` at the position `at`, without a
+    /// second read. Snapshots are kept by name, so neither name may have an unfinished one.
+    pub(super) fn can_follow(&self, old: &TableState, name: &TableName, at: Lsn) -> bool {
+        let is_passed = |first: &FirstSnapshot| {
+            first.is_done() && first.ranges.iter().all(|range| range.point <= at)
+        };
+        let is_settled = |snapshots: &Snapshots| {
+            snapshots.jobs.is_empty()
+                && snapshots.first.as_ref().is_none_or(is_passed)
+                && snapshots.last.as_ref().is_none_or(|last| last.stale.is_none())
+        };
+        let names = old.output.iter().chain([name]);
+        self.settings.follows_ids
+            && old.first_seen.is_none()
+            && old.output.is_some()
+            && old.other_names.is_empty()
+            && names.filter_map(|name| self.snapshots(name)).all(is_settled)
+    }
+}
+
+impl Comparer<'_> {
+    /// Returns true if the table whose name a table's rows carry was renamed, and consumers follow it.
+    pub(super) fn is_followed(&self, table: &Table) -> bool {
+        let output = self.survey.inventory.output_of(table);
+        let (Some(old), Some(output)) = (self.tracker.checked(table.oid), output) else {
+            return false;
+        };
+        old.output.as_ref() != Some(&output.name)
+            && old.published_as.unwrap_or(table.oid) == output.oid
+            && self.tracker.can_follow(old, &output.name, self.survey.barrier)
+    }
+
+    /// Handles a table whose rows no longer carry their previous name. Returns true if its `ddl`
+    /// record is enough for consumers, or if the table above it was queued for a second read.
+    pub(super) fn leaves_by_id(&mut self, old: &TableState, new: Option<&TableState>) -> bool {
+        let (settings, inventory) = (&self.tracker.settings, &self.survey.inventory);
+        if !settings.follows_ids {
+            return false;
+        }
+        let Some(root) = old.published_as else {
+            let holder = old.output.as_ref().and_then(|name| self.named.get(name));
+            return !old.is_under_root()
+                && (new.is_some_and(|new| new.output.is_some())
+                    || holder.is_some_and(|holder| self.is_followed(holder)));
+        };
+        // If the root has left as well, the root's own change covers its partitions.
+        let root = inventory.tables.get(&root).and_then(|root| inventory.output_of(root));
+        let Some(root) = root else { return true };
+        let has_bounds = old.first_seen.is_none()
+            && old.other_names.is_empty()
+            && !settings.skipped.delete
+            && old.places.iter().all(Place::is_selectable);
+        let has_stayed = new.is_some_and(|new| new.has_same_attachments(old));
+        if !has_bounds && !has_stayed {
+            let reason = format!("{} was dropped or detached", old.name);
+            self.report_whole(&root.name, reason, DriftKind::Changed);
+        }
+        true
+    }
+
+    /// Reads the partitions that may have received rows within the bounds of one that left. Consumers
+    /// remove those rows together with the old partition's.
+    pub(super) fn refill_vacated_bounds(&mut self) {
+        let (tracker, inventory) = (self.tracker, &self.survey.inventory);
+        if !tracker.settings.follows_ids {
+            return;
+        }
+        let has_left = |(oid, old): &(u32, &TableState)| {
+            let new = self.result.tables.get(oid);
+            !old.places.is_empty()
+                && new.is_none_or(|new| old.first_seen.is_none() && !new.has_same_attachments(old))
+        };
+        let vacated: HashSet<u32> =
+            tracker.tables().filter(has_left).map(|(oid, old)| old.root(oid)).collect();
+        let may_overlap = |table: &&Table| {
+            let Some(new) = self.result.tables.get(&table.oid) else { return false };
+            vacated.contains(&new.root(table.oid))
+                && !new.is_empty
+                && !new.is_partitioned
+                && (new.places.iter().any(|place| place.is_default)
+                    || tracker.checked(table.oid).is_none_or(|old| !old.has_same_attachments(new)))
+        };
+        let kind = match tracker.settings.snapshot.reads_data() {
+            true => DriftKind::Added,
+            false => DriftKind::Changed,
+        };
+        for table in inventory.captured().filter(may_overlap).collect::<Vec<_>>() {
+            let reason =
+                format!("{} may have rows within the bounds of a removed partition", table.name);
+            self.report_table(table, reason, kind);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! A hidden column stays hidden under any name (rule R10).
+
+use super::{ALL_TABLES, Setting, streaming};
+
+const TABLE: &str = "create table t(id int primary key, a text, ssn text); insert into t values (1, 'a', 'secret-1')";
+const EXCLUDED: Setting = ("column.exclude.list", "public.t.ssn");
+
+#[tokio::test]
+async fn no_sequence_of_names_reveals_an_excluded_column() {
+    let migrations = [
+        "alter table t rename ssn to x;; update t set x = 'secret-2';; alter table t add n int default 1",
+        "alter table t rename to u;; update u set ssn = 'secret-2'",
+        "alter table t drop a;; alter table t rename ssn to a;; alter table t add ssn text;; update t set a = 'secret-2'",
+        "alter table t rename ssn to x;; insert into t values (2, 'a', 'secret-2');; drop table t",
+        "alter table t rename ssn to x;; update t set x = 'secret-2';; alter table t drop x;; alter table t add x text",
+    ];
+    let settings = [("snapshot.mode", "no_data"), ("topic.routing", "table"), ALL_TABLES];
+    for (statements, setting) in migrations.into_iter().zip(settings.into_iter().cycle()) {
+        let mut rig = streaming(TABLE, &[EXCLUDED, setting]).await;
+        rig.migrate_while_stopped(statements).await;
+        rig.assert_no_leak(statements);
+    }
+}
+
+#[tokio::test]
+async fn a_column_that_follows_a_dropped_hidden_one_is_delivered_once_that_is_proved() {
+    let mut rig = streaming(TABLE, &[EXCLUDED]).await;
+    rig.migrate_while_stopped(
+        "alter table t drop ssn;; alter table t add x text;; update t set x = 'open'",
+    )
+    .await;
+    rig.assert_copied("").await;
+}
+
+#[tokio::test]
+async fn removing_an_exclusion_reads_the_table_again() {
+    let mut rig = streaming(TABLE, &[EXCLUDED]).await;
+    rig.migrate("alter table t rename ssn to x").await;
+    assert!(rig.warnings().contains("public.t.x stays hidden"), "{}", rig.warnings());
+    rig.stopped().await;
+    rig.set("column.exclude.list", "").barrier().await;
+    rig.assert_copied("").await;
+}
+
+#[tokio::test]
+async fn a_partition_that_moves_between_two_checks_keeps_its_first_parents_rules() {
+    let schema = "create table p(id int primary key, ssn text) partition by list (id);
+                  create table q(like p including all) partition by list (id)";
+    // A table's exclusion ends with the move, but not for the changes that precede it.
+    let deleted = "delete from p";
+    for (rule, before_move) in [
+        (("column.exclude.list", "public.p.ssn"), ""),
+        (("table.exclude.list", "public.p"), deleted),
+    ] {
+        let statements = format!(
+            "create table moved partition of p default;; insert into p values (1, 'secret-1');; {before_move};;
+             alter table p detach partition moved;; alter table q attach partition moved default"
+        );
+        let mut rig = streaming(schema, &[ALL_TABLES, rule]).await;
+        rig.migrate_while_stopped(&statements).await;
+        rig.assert_no_leak(rule.0);
+    }
+}
