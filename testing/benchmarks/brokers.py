@@ -1,6 +1,5 @@
 """The brokers that `make bench-log` compares: Highwater's embedded log and Apache Kafka, and a question."""
 
-import tempfile
 import os
 import socket
 import struct
@@ -61,7 +60,8 @@ class Highwater(Broker):
     name = "highwater"
 
     def __init__(self, binary, folder):
-        self.server = Server(binary, tempfile.mkdtemp(dir=folder))
+        os.makedirs(folder, exist_ok=True)
+        self.server = Server(binary, folder)
         self.broker, self.data, self.log = self.server.kafka, self.server.home.data, self.server.log
         self.child = None
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-console`: how fast the overview loads, and what open consoles cost capture.
 
 The overview has 200 connectors. A load lasts from the start of the navigation until Chromium has drawn a frame

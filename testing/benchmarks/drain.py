@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-postgres`: a million changes drained by pg_recvlogical, Debezium Engine and Highwater.
 
 The rows are loaded before any drain, 1,000 a transaction; each contender has a slot a run that stood

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-log`: the embedded log beside Apache Kafka, in the same run.
 
 Records of 100 B and 1 KB are written and read over 1 and 64 partitions with acks=all, by librdkafka
@@ -244,8 +243,7 @@ class Bench:
     def starts(self):
         """Clean starts: a log of 1 GB, and one of 50 GB whose records are holes in their files."""
         for name, size in {"1_gb": int(GB * SCALE), "50_gb_sparse": SPARSE}.items():
-            broker = Highwater(self.ours.command[0], os.path.join(self.folder, name))
-            os.makedirs(os.path.dirname(broker.data), exist_ok=True)
+            broker = Highwater(self.ours.server.binary, os.path.join(self.folder, name))
             broker.start()
             try:
                 self.fill(broker, "filled", size)

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-oracle`: what a change costs the Oracle source. No Oracle takes part.
 
 Three parts. Statements as LogMiner writes them are decoded by Highwater and by Debezium's connector, by turns, in

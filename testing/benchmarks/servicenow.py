@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-servicenow`: what source and sink ask of a SIMULATED instance, and how fast they are at its latency.
 
 Requests and bytes are counted by the instance. No other connector runs: the figures named `derived` follow from

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-sink`: writes the same rows into PostgreSQL with the SQL sink, Debezium's JDBC sink and psql.
 
 Each contender inserts the rows into an empty table with a key, and then updates all of them. The sinks read topics

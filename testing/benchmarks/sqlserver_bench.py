@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-sqlserver`: the CPU time per change of Debezium Engine and Highwater, against the SIMULATED server.
 
 Every contender is started on the empty table and suspended. The rows are then loaded, 1,000 a transaction, and the

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-streams`: what a data stream costs, beside a bare loop that sends bytes which are framed already.
 
 For each number of clients and size of records a new server has them catch up with a trail, follow one that is written

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-worker`: a file into a topic and the topic into a file, by Kafka Connect's own worker and by ours.
 
 Each run starts a new worker, gives it a FileStreamSource and a FileStreamSink at once, and waits until the second

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The demo's application: follows a stream into a file and survives being killed.
 
 Each record becomes one line {"pos":...,"record":...}, the record byte for byte as it came. The file

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares what a stream delivered with what its source committed, and never de-duplicates.
 
 What is right comes from the source alone: an independent `test_decoding` slot gives every committed

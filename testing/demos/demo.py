@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The demo: PostgreSQL to the log to a stream, with kills, and the comparison in the end.
 
 Environment:

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The demo's workload: two sessions that write to the shop at the same time, from a seed.
 
 Each transaction that commits writes one line into the ledger, last: its writer and number, how many

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Lints the Dockerfile with hadolint, and checks compose.yaml against the Compose schema. Needs no Docker engine.
 
-    docker.py [FOLDER]
+    python3 -m testing.lint.docker [FOLDER]
 
 A linter that cannot be installed is reported in a line that starts with "Left out". The exit code is 1 on any finding.
 """

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs ruff, mypy and shellcheck on the scripts that were added after release 0.1.0.
 
     python3 -m testing.lint.lint [WORK_TREE]

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that the public classes, attributes and signatures of a release's Python client still exist.
 
 Additions are allowed, including new parameters that have a default and do not move a positional parameter.

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Records data.tar.gz and expected.json, the fixture of stored.py, with the binary of a release.
 
-    record_stored.py FOLDER
+    python3 -m testing.released.record_stored FOLDER
 """
 
 import json

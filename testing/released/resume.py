@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that source connectors resume from the offsets and state topics that a release stored.
 
 The fixture is a data folder with stopped connectors. Each must deliver exactly the changes after its offset, in

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that SQL sinks and a webhook continue from the checkpoints and offsets that a release stored.
 
 The fixture is a data folder with a trail and stopped sinks, and a dump of each SQL target. The sinks of the tables

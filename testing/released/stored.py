@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that the data a release stored opens whole and can be written to.
 
 The fixture has three copies: a data folder after a clean shutdown, one after kill -9, and a backup to restore.

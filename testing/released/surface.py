@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that the commands, flags, routes, metrics, settings and error codes of a release still exist.
 
 Additions are allowed. With --record, the reference pages under docs/ supply what the binary cannot list.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that the TypeScript client still has the exports, members and signatures of a release.
 
 The fixture has the release's public declarations. The compiler checks that the current ones can replace them.

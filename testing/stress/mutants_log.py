@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Leaves out every sync and every cut of the log, one at a time: a test must notice each (rule T3).
 
 Finds the calls in crates/log/src; one without a name (the macro `site!`) fails. A mutant must fail by an assertion

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Breaks the rules of the Oracle source, one at a time: a test must notice each (rule T3).
 
 Finds the rules in crates/oracle/src and crates/cdc/src, which the macro `rule!` names with what they say when they are broken. A mutant

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The proofs in full length (rule T2): two or three days for what `make test` does in minutes.
 
 Histories on the model file system, kills and power losses of the real binary, steps beside Apache Kafka, histories

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs `make test`, or `make test-full` with the argument --full. CONTRIBUTING.md describes the variables."""
 
 import os

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make bench-mysql`: a million changes drained from MySQL by mysqlbinlog, Debezium Engine and Highwater.
 
 The rows are loaded before any drain, 1,000 a transaction, so all contenders read the same binary log. They take turns,

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares a recorded run of the MySQL demo. The rules and the last line are those of demo/compare.py.
 
 The history comes from mysql_truth.py. Two counters have other evidence than with PostgreSQL:

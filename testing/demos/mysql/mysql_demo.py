@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""The demo of demo/demo.py with MariaDB or MySQL as the source.
+"""The demo of demos/demo.py with MariaDB or MySQL as the source.
 
 It reads the same environment variables, and one more:
   MYSQL_RELEASE=8.4  use that release of MySQL from conda-forge instead of the system's MariaDB

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The workload of demo/workload.py, in the SQL of MySQL and MariaDB."""
 
 import argparse

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares what a stream delivered with what a simulated Oracle committed, and never de-duplicates.
 
 The books of the simulation are read after the run, by its own program. A record belongs to the change whose commit

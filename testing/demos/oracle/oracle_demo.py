@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The demo of the Oracle source: a SIMULATED Oracle to the log to a stream, with kills, and the comparison in the end.
 
 No Oracle takes part. The simulated database commits, rolls back and switches its logs by the clock, in two redo

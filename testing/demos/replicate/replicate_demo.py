@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make demo-replicate`: replicates one database into another under kill -9, and compares the two.
 
 Highwater, the source and the target are killed while a random workload runs. Triggers in the target record every

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares what a stream delivered and two sinks wrote with what a simulated ServiceNow committed. It never
 de-duplicates. A poller owes each row's last state, not the ones between.
 

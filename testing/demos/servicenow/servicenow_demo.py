@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The demo of ServiceNow: a SIMULATED instance to the log to a stream, and back through two sinks, with kills.
 
 No ServiceNow takes part. The instance hides rows after the limit, commits some late, and answers one request in

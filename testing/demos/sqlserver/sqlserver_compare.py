@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares a recorded run of the SQL Server demo. The last line is that of demo/compare.py.
 
 So are the rules, apart from those for snapshots. SQL Server's capture job runs after the commits, so a chunk has no

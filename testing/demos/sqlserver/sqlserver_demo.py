@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""The demo of demo/demo.py with a SIMULATED SQL Server as the source. It reads the same environment variables."""
+"""The demo of demos/demo.py with a SIMULATED SQL Server as the source. It reads the same environment variables."""
 
 import shutil
 import signal

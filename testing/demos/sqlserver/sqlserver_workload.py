@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The workload of demo/workload.py, in T-SQL."""
 
 import argparse

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Lints and type-checks the console's script with the tools and settings of the TypeScript client."""
 
 # suite: part=console-script static needs= packages=

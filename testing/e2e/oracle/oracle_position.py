@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs docs/how-to/oracle-position.md as it is printed, against the real server over a SIMULATED Oracle.
 
 The source writes exactly once, so the trail must hold each change once, and those from the page's SCN on once more.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The real server, killed again and again in the snapshot of a SIMULATED Oracle that goes on working.
 
 It writes exactly once, so no row may be read twice; and the records, applied by key, must be the tables.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The operator's commands of the Oracle source, against the real server over a SIMULATED Oracle.
 
 What needs logs that are gone is tried in crates/oracle/tests/oracle/connector/operator_actions.rs, where they can be taken away.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make test-oracle-server`: the source against a real Oracle, as docs/how-to/oracle.md says.
 
 Two tables, one with a key and one without, are changed while a snapshot runs and the server is killed. What came is

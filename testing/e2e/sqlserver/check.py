@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """Runs the tests of the classes named AnyServer, which need none of the simulator's switches.
 
-    check.py --server    `make test-sqlserver-server`: on the server that URL names
-    check.py --rehearse  the same, with a URL that names a new double
+    --server    `make test-sqlserver-server`: on the server that URL names
+    --rehearse  the same, with a URL that names a new double
 
 URL is sqlserver://user@host:port, and HW_SQLSERVER_PASSWORD is the password. Its query has the connector's `driver.`
 settings, as in ?trustServerCertificate=true. The user must be a sysadmin. The tests create one login and a database for

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Streams of each shape, held against their own AsyncAPI documents by other people's parser and validator.
 
 The real server captures a SIMULATED Oracle, which has DDL, large objects and two redo threads, exactly once.

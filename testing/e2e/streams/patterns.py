@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs the client libraries' examples while clients and server are killed, and compares the sinks with the source.
 
 The programs are the examples that the documentation prints. In each of HW_CASES rounds every client and the server

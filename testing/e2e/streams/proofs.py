@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The proofs of data streams against the real server: docs/explanation/stream-proofs.md.
 
 Without arguments all run, side by side. With some, they are those of unittest, such as `-v conformance -k utf8`.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs the pages of the tutorial: the shell blocks of each as they are printed, in one shell, against a real
 PostgreSQL and a real server, and compares what they print with the blocks of text behind them.
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares the error codes in the code with the pages in docs/reference/errors, both ways.
 
 A code is found where it is written: SCREAMING_CASE texts in any crate, the codes of commands (also of

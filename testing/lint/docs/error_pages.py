@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Generates the error pages, their index and their lines in SUMMARY.md from docs/reference/errors.toml.
 
-    error_pages.py [--check]
+    python3 -m testing.lint.docs.error_pages [--check]
 
 Pages without an entry are removed. With --check nothing is written, and the exit code is 1 if a file is out of date.
 The comment at the top of errors.toml describes the format.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that every rule cited in a comment or document has an entry in docs/reference/invariants.md.
 
 A citation is "rule P4", a list such as "rules L1, L2 and P4 to P6", or a table cell that holds only such a list.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks every link inside the documentation; addresses elsewhere are not fetched.
 
 The built book (target/book) is checked as a browser sees it: pages, anchors, images. The pages beside

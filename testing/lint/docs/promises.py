@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Sees that each test that the documentation names as a proof exists, and that each promise names one.
 
 A proof is written `path/of/a/file.rs::name_of_the_test`.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The house rules that a compiler does not know: which crate may use which, how long files and
 functions may be, what files may not be called. Prints what breaks one, and the measures."""
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The settings of Kafka's clients that the reference lists, held against those of the Java classes: each of theirs
 has one of the three fates, and each of the listed ones is theirs. A part of `make compat-connect`."""
 

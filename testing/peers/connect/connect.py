@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat-connect`: Kafka Connect's own worker and ours, asked the same, answer by answer.
 
 A distributed worker of Kafka Connect runs on an Apache Kafka, ours on its embedded log (ON=apache: on another

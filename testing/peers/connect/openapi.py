@@ -1,7 +1,7 @@
 """Whether the document that ours serves is one of OpenAPI, and whether it is true: each answer of a run must be
 one that it has, with a body as its schema says. Runs in an environment of its own (see `check`), as
 
-    openapi.py DOCUMENT RECORD
+    python3 -m testing.peers.connect.openapi DOCUMENT RECORD
 
 where RECORD holds a call with its answers on each line (see connect.py).
 """

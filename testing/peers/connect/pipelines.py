@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat-pipelines`: the same pipelines through Kafka Connect's worker and ours, byte by byte.
 
 Each pipeline of ALL is a file source, a topic and a file sink, with the same converters, transforms and

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Take-over: a file goes through Kafka Connect's worker, then through ours, then through Kafka Connect's
 again, on the same internal topics of one Apache Kafka.
 

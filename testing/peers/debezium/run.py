@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat-debezium`: compares Highwater's records with those of Debezium on Kafka Connect.
 
 Both capture the same PostgreSQL databases with the same configurations. A cell is one topic of one case. The last line

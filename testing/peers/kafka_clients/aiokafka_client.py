@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """aiokafka."""
 
 import asyncio

@@ -1,7 +1,7 @@
-#!/usr/bin/env python3
 """How each client is had, and the command of its program.
 
-`clients.py NAME PROGRAM ARGUMENTS…` runs another program of this folder with the packages of a client in Python.
+`python3 -m testing.peers.kafka_clients.clients NAME PROGRAM ARGUMENTS…`
+runs another program of this folder with the packages of a client in Python.
 """
 
 import os

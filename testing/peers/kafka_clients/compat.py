@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat`: other people's Kafka clients against the real server, cell by cell.
 
 Each client's program (NAME_client.*, had as clients.py says) writes what came of its cells; this one starts the server, makes

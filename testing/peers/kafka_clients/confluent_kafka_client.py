@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """confluent-kafka-python, which stands on librdkafka."""
 
 import itertools

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Apache Kafka's own command-line tools."""
 
 import json

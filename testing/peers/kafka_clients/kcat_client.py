@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """kcat: one program for each question."""
 
 import re

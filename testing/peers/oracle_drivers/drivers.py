@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Oracle's thin drivers for Python and Node against the double, in both of its profiles.
 
 They keep it from merely mirroring the driver in Rust. What the statements mean is in

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs the simulated SQL Server on 127.0.0.1, and prints its port. README.md describes how to drive it."""
 
 import argparse

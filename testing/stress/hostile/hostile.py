@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Strangers against the real server: garbage, half frames and lengths that lie on every port, then
 10,000 connections that send one byte a second for a minute, and 3,000 more. All the while a real client is served;
 afterwards nothing of the strangers is left: no memory to speak of, no connection, no open file.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat-debezium-jdbc`: compares the SQL sink with Debezium's JDBC sink.
 
 Debezium's PostgreSQL connector writes topics. Both sinks read them with the same configuration, Debezium's class name

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """`make compat-debezium-mysql`: compares Highwater's records with those of Debezium Engine, on MySQL.
 
 Both capture the same databases with the same configurations. A cell is one topic of one case, or one takeover of an
