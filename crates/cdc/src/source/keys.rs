@@ -49,6 +49,10 @@ fn source_keys() -> Vec<ConfigKey> {
         /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
         /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.
         "topic.prefix": String, None, High;
+        /// Regular expressions for the tables to capture, separated by commas. Empty: all tables.
+        "table.include.list": List, Some(""), High;
+        /// Regular expressions for the tables to leave out. It cannot be combined with table.include.list.
+        "table.exclude.list": List, Some(""), Medium;
         /// Operations that are not delivered, separated by commas: c (insert), u (update), d (delete), t
         /// (truncate), or none.
         "skipped.operations": List, Some("none"), Low;

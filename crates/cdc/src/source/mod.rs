@@ -31,8 +31,8 @@ pub use jobs::{
 pub use name::{Name, QualifiedName};
 pub use output::{Gap, NoRow, Output, Rejected, RowFault, SourceRow, Stamp};
 pub use runtime::{
-    Context, DatabaseConnector, DatabasePlugin, DatabaseSource, Entry, EntryId, Header, State,
-    StateEntry, StoredOffset, publish_status, tick,
+    CatalogColumn, CatalogTable, Context, DatabaseConnector, DatabasePlugin, DatabaseSource,
+    Described, Entry, EntryId, Header, State, StateEntry, StoredOffset, publish_status, tick,
 };
 pub use settings::{Dialect, SnapshotMode, SourceSettings, name_filter, patch_command};
 pub use status::{Status, Warnings};

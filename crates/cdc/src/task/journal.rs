@@ -33,6 +33,22 @@ pub struct Mark {
     pub entries: usize,
 }
 
+impl Mark {
+    /// Parses the displayed form, which an offset can store as one field.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (epoch, rest) = text.split_once(':')?;
+        let (sequence, entries) = rest.split_once(':')?;
+        let epoch = u64::from_str_radix(epoch, 16).ok()?;
+        Some(Self { epoch, sequence: sequence.parse().ok()?, entries: entries.parse().ok()? })
+    }
+}
+
+impl std::fmt::Display for Mark {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}:{}:{}", self.epoch, self.sequence, self.entries)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct RecordKey {
     sequence: u64,

@@ -4,7 +4,7 @@
 
 use async_trait::async_trait;
 use highwater_conformance::{
-    Change, Database, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
+    Change, Database, Options, Outcome, Renames, Requests, Routing, Row, Source, TableFilter,
 };
 use highwater_mysql::MySqlConnector;
 use highwater_testkit::mysql::{Server, Session};
@@ -12,10 +12,12 @@ use highwater_testkit::mysql::{Server, Session};
 mod full_metadata {
     highwater_conformance::suite!(super::MySql<true>, column_filter);
     highwater_conformance::request_suite!(super::MySql<true>);
+    highwater_conformance::rename_suite!(super::MySql<true>);
 }
 
 mod minimal_metadata {
     highwater_conformance::suite!(super::MySql<false>);
+    highwater_conformance::rename_suite!(super::MySql<false>);
 }
 
 struct MySql<const HAS_NAMES: bool>(Session);
@@ -100,5 +102,12 @@ impl<const HAS_NAMES: bool> Requests for MySql<HAS_NAMES> {
 
     async fn create_table_without_key(&mut self, table: &str) {
         self.0.run(&format!("CREATE TABLE {table} (id INT)"));
+    }
+}
+
+#[async_trait]
+impl<const HAS_NAMES: bool> Renames for MySql<HAS_NAMES> {
+    async fn rename_column(&mut self, table: &str, old: &str, new: &str) {
+        self.0.run(&format!("ALTER TABLE {table} RENAME COLUMN {old} TO {new}"));
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_conformance::{
-    Change, Database, KEY, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
+    Change, Database, KEY, Options, Outcome, Renames, Requests, Routing, Row, Source, TableFilter,
 };
 use highwater_postgres::PostgresConnector;
 use highwater_testkit::PostgresServer;
@@ -15,6 +15,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 highwater_conformance::suite!(Postgres, column_filter);
 highwater_conformance::request_suite!(Postgres);
+highwater_conformance::rename_suite!(Postgres);
 
 /// A pool of emptied databases for reuse. Creating a database costs more than running a scenario.
 static UNUSED: Mutex<Vec<Postgres>> = Mutex::new(Vec::new());
@@ -121,6 +122,13 @@ impl Requests for Postgres {
     async fn create_table_without_key(&mut self, table: &str) {
         self.execute(&format!("CREATE TABLE {table} ({KEY} int)")).await;
         self.execute(&format!("ALTER TABLE {table} REPLICA IDENTITY FULL")).await;
+    }
+}
+
+#[async_trait]
+impl Renames for Postgres {
+    async fn rename_column(&mut self, table: &str, old: &str, new: &str) {
+        self.execute(&format!("ALTER TABLE {table} RENAME COLUMN {old} TO {new}")).await;
     }
 }
 

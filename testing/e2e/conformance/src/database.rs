@@ -172,3 +172,10 @@ pub trait Requests: Database {
     /// Creates a table without a key that has the integer column [`KEY`]. No source is running yet.
     async fn create_table_without_key(&mut self, table: &str);
 }
+
+/// A database whose source can prove that a column was renamed.
+#[async_trait]
+pub trait Renames: Requests {
+    /// Renames a column.
+    async fn rename_column(&mut self, table: &str, old: &str, new: &str);
+}

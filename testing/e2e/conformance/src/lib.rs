@@ -6,7 +6,8 @@
 //! highwater_conformance::suite!(MyDatabase);
 //! ```
 //!
-//! A source that takes snapshot requests also implements [`Requests`] and invokes [`request_suite!`].
+//! A source that takes snapshot requests also implements [`Requests`] and invokes [`request_suite!`]. One that
+//! follows renamed columns adds [`Renames`] and [`rename_suite!`]. `tests/example` is a small source that passes all three.
 //!
 //! Each scenario changes the database and drives the source through the public connector traits, as a worker
 //! would. It then checks everything that the source delivered:
@@ -30,12 +31,13 @@ mod log;
 mod model;
 mod operator;
 mod pipeline;
+pub mod renames;
 pub mod requests;
 pub mod scenarios;
 mod verify;
 
 pub use database::{
-    Change, Database, KEY, Options, Outcome, Requests, Routing, Row, Source, TableFilter,
+    Change, Database, KEY, Options, Outcome, Renames, Requests, Routing, Row, Source, TableFilter,
 };
 
 /// Defines one test per scenario for a [`Database`].
@@ -98,6 +100,17 @@ macro_rules! request_suite {
             a_pause_holds_requests_across_a_restart,
             a_whole_read_replaces_waiting_ones,
             too_many_partial_reads_become_a_whole_read
+        );
+    };
+}
+
+/// Defines one test per scenario of [`renames`] for a database that implements [`Renames`].
+#[macro_export]
+macro_rules! rename_suite {
+    ($database:ty) => {
+        $crate::suite!(@tests renames, $database:
+            a_renamed_column_keeps_its_id,
+            an_excluded_column_stays_hidden_after_a_rename
         );
     };
 }

@@ -111,6 +111,14 @@ impl Log {
         }
     }
 
+    /// Panics if a record of any topic contains `text`.
+    pub(crate) fn assert_never_has(&self, text: &str) {
+        for record in self.entries.iter().filter_map(|entry| entry.record.as_ref()) {
+            let value = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
+            assert!(!value.contains(text), "topic {} received {value}", record.topic);
+        }
+    }
+
     /// Returns the records of a side topic.
     fn side_topic(&self, topic: &str) -> Vec<OwnRecord> {
         if let Some(signals) = self.signals.get(topic) {

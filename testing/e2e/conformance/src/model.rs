@@ -94,6 +94,15 @@ impl Model {
         }
     }
 
+    pub(crate) fn rename_column(&mut self, table: &str, old: &str, new: &'static str) {
+        let table = self.table(table);
+        *table.columns.iter_mut().find(|column| **column == old).expect("the column exists") = new;
+        for row in table.rows.values_mut() {
+            let value = row.remove(old).flatten();
+            row.insert(new.to_owned(), value);
+        }
+    }
+
     fn assign(
         &mut self,
         table: &'static str,

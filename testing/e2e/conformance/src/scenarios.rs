@@ -218,10 +218,7 @@ pub fn column_filter<D: Database>() {
         pipeline.catch_up().await;
         change_every_table(&mut pipeline).await;
         pipeline.catch_up().await;
-        for record in pipeline.log().entries.iter().filter_map(|entry| entry.record.as_ref()) {
-            let value = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
-            assert!(!value.contains("secret-"), "topic {} received {value}", record.topic);
-        }
+        pipeline.log().assert_never_has("secret-");
         check(pipeline).await;
     });
 }

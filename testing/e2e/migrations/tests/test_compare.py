@@ -1,5 +1,7 @@
 """Shows that the comparison can fail, on both databases, and that the histories reach every kind of step."""
 
+# suite: part=migrations/comparison
+
 import unittest
 
 from testing.e2e.migrations import compare

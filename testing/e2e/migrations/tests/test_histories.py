@@ -3,6 +3,10 @@
 HW_SEED draws other histories. HW_SCALE multiplies their number for each pair of databases, and HW_CASES sets it.
 """
 
+# suite: part=migrations/histories
+# suite: part=migrations/histories-8.4 only=mysql mysql=8.4 full repeat
+# suite: part=migrations/histories-18 only=.test_postgres_to_postgres postgres=18 full repeat
+
 import os
 import unittest
 

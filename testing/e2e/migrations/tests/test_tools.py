@@ -1,5 +1,8 @@
 """Runs real Django and Alembic migrations, forwards and backwards, while an application writes."""
 
+# suite: part=migrations/tools
+# suite: part=migrations/tools-other-pairs only=.OtherPairs. full
+
 import itertools
 import os
 import subprocess

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, MovePlan, MoveTarget,
     OffsetChange, OffsetDecision, Position, Problem, SourceOffset, SourcePartition,
-    TableDescription, Topics, UrlForm,
+    TableDescription, Topics, UrlForm, start_over_remedy,
 };
 
 use super::{Context, StateEntry};
@@ -45,7 +45,9 @@ pub trait StoredOffset: Position + Clone + PartialEq + Default + 'static {
     fn position_text(&self) -> String;
 
     /// Describes the offset in sentences.
-    fn explain(&self) -> Vec<String>;
+    fn explain(&self) -> Vec<String> {
+        vec![format!("A restart continues at {}.", self.position_text())]
+    }
 
     /// Orders two offsets by how much is delivered. Returns `None` if they cannot be compared.
     fn compare(&self, other: &Self) -> Option<Ordering>;
@@ -111,14 +113,23 @@ pub trait DatabasePlugin: Sized + 'static {
         Ok(Vec::new())
     }
 
-    /// Checks an operator's change to the stored offset (rule P8).
+    /// Checks an operator's change to the stored offset (rule P8). The default accepts only its
+    /// removal, after which the connector starts over.
     ///
     /// # Errors
     /// When the database cannot be queried.
     async fn check_offset_change(
-        settings: Self::Settings,
+        _settings: Self::Settings,
         change: &OffsetChange,
-    ) -> Result<OffsetDecision>;
+    ) -> Result<OffsetDecision> {
+        Ok(match change.wanted {
+            None => OffsetDecision::Accepted(None),
+            Some(_) => OffsetDecision::Refused {
+                what: "this connector cannot check a new offset".to_owned(),
+                remedy: start_over_remedy("start over with a new snapshot"),
+            },
+        })
+    }
 
     /// Plans a move of the stored offset. The default accepts only whole offsets.
     ///

@@ -1,0 +1,8 @@
+//! A complete database source, to be read before writing another.
+//!
+//! `source` is everything that the author of a source writes. `database` stands in for a real database and its
+//! client library, and `conformance` runs the suite on the two.
+
+mod conformance;
+mod database;
+mod source;

@@ -1,0 +1,23 @@
+"""Short histories that once failed. `replay` prints them in this form."""
+
+# suite: part=migrations/known
+
+import unittest
+
+from testing.e2e.migrations.history import History
+from testing.e2e.migrations.runner import run
+
+START = "create_table t int short; insert t; catch_up"
+
+HISTORIES = {
+    "a new column takes the name of a dropped one": f"""source=postgres target=postgres; {START}
+        add_column t c int null; fill t c; catch_up; drop_column t a; wait; rename_column t c a; insert t""",
+}
+
+
+class KnownHistories(unittest.TestCase):
+    def test_the_target_equals_the_source(self):
+        for name, text in HISTORIES.items():
+            with self.subTest(name):
+                if failure := run(History.parse(text)):
+                    self.fail(str(failure))
