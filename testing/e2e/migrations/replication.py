@@ -8,9 +8,7 @@ from pathlib import Path
 
 from testing.e2e.migrations import compare
 from testing.e2e.migrations.compare import Difference
-from testing.e2e.verify.engines import ENVIRONMENT, TIMEOUT, Schema, binary
-from testing.support import processes
-from testing.support.kafka import Embedded
+from testing.e2e.verify.engines import Schema, binary
 from testing.support.server import Server
 from testing.support.waiting import wait_until
 
@@ -35,13 +33,6 @@ class Replication:
         self.has_connectors = self.is_running = False
         self.stopped: set[str] = set()
 
-    def highwater(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        addresses = {"HIGHWATER_URL": f"http://{self.server.http}", "HIGHWATER_BOOTSTRAP": self.server.kafka}
-        return subprocess.run(
-            [binary(), *arguments], env=ENVIRONMENT | addresses, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT,
-        )  # fmt: skip
-
     def start(self) -> None:
         """Starts whatever is down."""
         if not self.is_running:
@@ -63,13 +54,15 @@ class Replication:
     def catch_up(self) -> None:
         """Runs `replicate --until-caught-up`, which must succeed."""
         self.start()
+        command = ["replicate", self.source.url(), self.target.url(), "--until-caught-up", *self.flags]
         try:
-            done = self.highwater("replicate", self.source.url(), self.target.url(), "--until-caught-up", *self.flags)
+            done = self.server.run(command)
         except subprocess.TimeoutExpired as timeout:
-            raise Mismatch([Difference("never caught up", (timeout.output or b"").decode()[-1500:])]) from None
+            printed = ((timeout.stdout or b"") + (timeout.stderr or b"")).decode()
+            raise Mismatch([Difference("never caught up", printed[-1500:])]) from None
         self.has_connectors = True
         if done.returncode:
-            raise Mismatch([Difference("replicate failed", done.stdout[-1500:])])
+            raise Mismatch([Difference("replicate failed", done.stderr[-1500:])])
 
     def assert_equal(self, excluded: Mapping[str, Set[str]] | None = None, allows_extra_columns: bool = False) -> None:
         source_schema = default_schema(self.source)
@@ -83,8 +76,8 @@ class Replication:
         """Searches the connector's topics and the server's own log."""
         places = {"the server's log": Path(self.server.log).read_text(errors="replace")}
         for suffix in ("", ".schema", ".state"):
-            done = self.highwater("topic", "read", self.source.name + suffix)
-            assert done.returncode == 0 and done.stdout, f"topic {self.source.name}{suffix}: {done.stdout}"
+            done = self.server.run(["topic", "read", self.source.name + suffix])
+            assert done.returncode == 0 and done.stdout, f"topic {self.source.name}{suffix}: {done.stderr}"
             places[f"topic {self.source.name}{suffix}"] = done.stdout
         for place, content in places.items():
             if leaks := [line for line in content.splitlines() if text in line]:
@@ -112,9 +105,7 @@ def replication(source_engine: str, target_engine: str, flags: Sequence[str] = (
         source, target = Schema.create(source_engine), Schema.create(target_engine)
         stack.callback(drop, source)
         stack.callback(drop, target)
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hw-migrations.")))
-        http, kafka = processes.free_ports(2)
-        server = Server(str(binary()), folder, Embedded(folder, kafka), http)
+        server = Server(binary(), stack.enter_context(tempfile.TemporaryDirectory(prefix="hw-migrations.")))
         stack.callback(server.kill)
         server.configure("worker.offset_flush_interval_ms = 100")
         yield Replication(source, target, server, flags)
