@@ -93,8 +93,9 @@ fn own() -> Vec<ConfigKey> {
         /// true: names keep their case. false: columns, and tables in PostgreSQL, are in lower case.
         "quote.identifiers": Boolean, Some("true"), Low;
         /// none: the sink never changes a definition. basic: it creates tables and adds columns. widen: it
-        /// also widens column types.
-        "schema.evolution": Choice(&["widen", "basic", "none"]), Some("widen"), Medium;
+        /// also widens column types. follow: it also renames and drops tables and columns, changes types and
+        /// keys, and writes partitions to their partitioned table.
+        "schema.evolution": Choice(&["widen", "basic", "none", "follow"]), Some("widen"), Medium;
         /// upsert: a row is inserted or updated by its key. insert: every new row image is inserted. update:
         /// only existing rows are changed.
         "insert.mode": Choice(&["upsert", "insert", "update"]), Some("upsert"), Medium;

@@ -10,6 +10,7 @@
 //! - `types`: column types of all sources and targets, and whether a value fits one.
 //! - `record`: turns trail records and Connect values into changes of rows.
 //! - `sql`: decides tables, batches and the text of statements, without I/O.
+//! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
 //! - `write`: the task, and the writer that runs its transactions.
 //!
@@ -24,6 +25,7 @@
 
 mod connector;
 mod error;
+mod evolve;
 mod keys;
 mod record;
 mod settings;

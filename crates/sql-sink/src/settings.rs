@@ -44,6 +44,7 @@ pub(crate) enum Evolution {
     None,
     Basic,
     Widen,
+    Follow,
 }
 
 /// The validated configuration. `keys.rs` documents the keys.
@@ -100,6 +101,7 @@ impl Settings {
             evolution: match config.text("schema.evolution") {
                 "none" => Evolution::None,
                 "basic" => Evolution::Basic,
+                "follow" => Evolution::Follow,
                 _ => Evolution::Widen,
             },
             insert_mode: match config.text("insert.mode") {
@@ -164,6 +166,17 @@ impl Settings {
             Address::Postgres(_) => Engine::Postgres,
             Address::MySql(..) => Engine::MySql,
         }
+    }
+
+    /// Returns true if the target is meant to have the source's rows and nothing else. Only then may
+    /// a schema change remove values.
+    pub(crate) fn is_exact_copy(&self) -> bool {
+        self.sweeps && self.write_mode == WriteMode::Mirror
+    }
+
+    /// Returns true if a snapshot or a truncate can delete rows, so that a table can have only one source.
+    pub(crate) fn deletes_rows(&self) -> bool {
+        self.sweeps || self.truncates && self.write_mode != WriteMode::History
     }
 
     /// Returns whether the field lists let a field of this topic through.

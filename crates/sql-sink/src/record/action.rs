@@ -53,7 +53,8 @@ pub(super) fn action(
     }
     let missing = |image| unreadable(format!("the record has no {image} image"));
     Ok(Some(match event.operation {
-        Operation::Ddl => return Ok(None),
+        Operation::Ddl if event.shape.identity.is_none() => return Ok(None),
+        Operation::Ddl => Action::Alter,
         Operation::Delete | Operation::Tombstone if !settings.deletes => return Ok(None),
         Operation::Truncate if !settings.truncates => return Ok(None),
         Operation::SnapshotBegin => Action::SnapshotBegin,

@@ -202,8 +202,14 @@ impl ConnectReader {
             let value = member(member(&record.value.value, "source")?, name)?;
             text(None, Some(value).filter(|it| !it.is_null())?)
         });
-        let fields =
-            Fields { source: source.clone(), provenance, columns: typed, key, is_complete };
+        let fields = Fields {
+            source: source.clone(),
+            provenance,
+            columns: typed,
+            key,
+            is_complete,
+            ..Fields::default()
+        };
         let shape = Shape::new(settings, topic, fields)?;
         if known.len() >= MAX_SHAPES {
             known.clear();

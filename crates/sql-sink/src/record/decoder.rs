@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER,
     SchemaAndValue, SinkContext, SinkRecord, Value,
@@ -89,11 +90,18 @@ impl Decoder {
         let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
             .map_err(|error| unreadable(error.detail))?;
         let is_trail = event.server() == Some(&from.topic);
-        let read = self.trail.read((settings, context), &record.topic, &mut event, value).await?;
+        let read = self
+            .trail
+            .read((settings, context), &record.topic, &mut event, is_trail, value)
+            .await?;
+        // The snapshot that follows has the effect of those changes.
+        if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
+            return Ok(Event { shape: read.shape.bare(), operation: Operation::Ddl, ..read });
+        }
         if !is_trail && read.shape.is_complete {
             self.connect.remember(&record.topic, || read.shape.source_names.clone());
         }
-        Ok(Event { is_trail, ..read })
+        Ok(read)
     }
 
     fn converted(

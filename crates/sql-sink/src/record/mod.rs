@@ -7,6 +7,8 @@ mod action;
 mod connect;
 mod connect_value;
 mod decoder;
+mod described;
+mod identity;
 mod naming;
 mod provenance;
 mod shape;
@@ -17,9 +19,10 @@ mod trail;
 use std::sync::Arc;
 
 pub(crate) use decoder::{Decoded, Decoder, key_change};
+pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
 pub(crate) use naming::{NameFormat, TableName};
 pub(crate) use provenance::Provenance;
-pub(crate) use shape::{DELETED, Shape};
+pub(crate) use shape::{DELETED, Shape, ShapeColumn};
 
 /// One value of a row.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -60,6 +63,8 @@ pub(crate) enum Action {
     SnapshotEnd,
     /// The source skipped a change, so a running snapshot is incomplete.
     Gap,
+    /// The source table has the change's shape from here on.
+    Alter,
 }
 
 impl Action {
@@ -71,6 +76,16 @@ impl Action {
             | Self::Update { after: row, .. }
             | Self::Delete(row) => Some(row),
             _ => None,
+        }
+    }
+
+    /// Returns the old and the new row.
+    pub(crate) const fn rows_mut(&mut self) -> (Option<&mut Row>, Option<&mut Row>) {
+        match self {
+            Self::Insert(new) | Self::Upsert(new) => (None, Some(new)),
+            Self::Update { before, after, .. } => (before.as_mut(), Some(after)),
+            Self::Delete(old) => (Some(old), None),
+            _ => (None, None),
         }
     }
 }

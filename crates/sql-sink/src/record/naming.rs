@@ -3,6 +3,7 @@
 use std::fmt;
 
 use highwater_connector::{name_part, qualified_name};
+use serde::{Deserialize, Serialize};
 
 use crate::types::Engine;
 
@@ -11,7 +12,7 @@ const PLACEHOLDERS: [&str; 5] =
 
 /// The name of a table in the target. A name without a schema refers to the connection's default
 /// schema.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TableName {
     pub(crate) schema: Option<String>,
     pub(crate) table: String,
@@ -27,7 +28,7 @@ impl fmt::Display for TableName {
 }
 
 /// The names in an envelope's `source`. A flat record has none.
-#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 pub(super) struct SourceNames {
     pub(super) connector: Option<String>,
     pub(super) name: Option<String>,
@@ -46,6 +47,32 @@ impl SourceNames {
         let table = parts.map(|part| name_part(part)).collect::<Vec<_>>().join(".");
         Some((self.name.clone().unwrap_or_default(), table))
     }
+
+    /// Returns these names for another table, given as in a table description.
+    pub(super) fn with_table(&self, qualified: &str) -> Self {
+        let (mut names, mut parts) = (self.clone(), name_parts(qualified));
+        names.table = parts.pop();
+        let has_schemas = names.schema.as_ref().is_some_and(|schema| !schema.is_empty());
+        let qualifier = if has_schemas { &mut names.schema } else { &mut names.db };
+        *qualifier = parts.pop().or(qualifier.take());
+        names
+    }
+}
+
+/// Splits a qualified name at its dots, and removes the quotes that [`name_part`] adds.
+fn name_parts(qualified: &str) -> Vec<String> {
+    let (mut parts, mut part, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut letters = qualified.chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => part.push('"'),
+            '"' => is_quoted = !is_quoted,
+            '.' if !is_quoted => parts.push(std::mem::take(&mut part)),
+            _ => part.push(letter),
+        }
+    }
+    parts.push(part);
+    parts
 }
 
 /// `collection.name.format`, split at its dot so that a dot in a substituted name stays text.
@@ -126,6 +153,13 @@ mod tests {
         let source = SourceNames { schema, table, ..SourceNames::default() };
         let name = NameFormat::parse(format).unwrap().apply(engine, "shop.x", &source);
         name.map_or_else(str::to_owned, |name| name.to_string())
+    }
+
+    #[test]
+    fn a_qualified_name_splits_into_its_parts() {
+        for parts in [["public", "t"], ["a.b", "\"c\"."], ["", "\""]] {
+            assert_eq!(name_parts(&qualified_name(parts[0], parts[1])), parts);
+        }
     }
 
     #[test]

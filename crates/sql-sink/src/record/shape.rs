@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::naming::SourceNames;
-use super::{Cell, Provenance, Row, TableName};
+use super::{Cell, Identity, Membership, Partition, Provenance, Row, SOURCE_PARTITION, TableName};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType};
@@ -36,10 +36,12 @@ pub(crate) struct ShapeColumn {
     /// The name in the target.
     pub(crate) name: String,
     pub(crate) column_type: ColumnType,
+    /// The id of the source's column, if its description has ids.
+    pub(crate) id: Option<String>,
 }
 
 /// The columns and key that the target table should have for one version of a source table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Shape {
     /// An ID that distinguishes this shape from all others in the process.
     pub(crate) id: u64,
@@ -54,6 +56,9 @@ pub(crate) struct Shape {
     pub(crate) key: Vec<usize>,
     /// Whether the columns are the table's real ones, so that the table may be created from them.
     pub(crate) is_complete: bool,
+    /// Whether the types are those of the source's columns. Otherwise text can stand for any type.
+    pub(crate) is_described: bool,
+    pub(crate) identity: Option<Identity>,
     pub(super) source_names: SourceNames,
     /// The indexes of the record's key columns, which differ from `key` in a history table.
     pub(super) record_key: Vec<usize>,
@@ -64,6 +69,7 @@ pub(crate) struct Shape {
 }
 
 /// A record's source table, fields and key, from which a `Shape` is built.
+#[derive(Clone, Default)]
 pub(super) struct Fields {
     pub(super) source: SourceNames,
     pub(super) provenance: Option<Provenance>,
@@ -72,12 +78,29 @@ pub(super) struct Fields {
     /// selects.
     pub(super) key: Vec<String>,
     pub(super) is_complete: bool,
+    pub(super) is_described: bool,
+    pub(super) identity: Option<Identity>,
+    /// The column id of each field.
+    pub(super) ids: HashMap<String, String>,
+}
+
+fn next_id() -> u64 {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    NEXT_ID.fetch_add(1, Ordering::Relaxed)
 }
 
 impl Shape {
     pub(super) fn new(settings: &Settings, topic: &str, fields: Fields) -> Result<Arc<Self>> {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let Fields { source, provenance, mut columns, key, is_complete } = fields;
+        let Fields {
+            source,
+            provenance,
+            mut columns,
+            key,
+            is_complete,
+            is_described,
+            identity,
+            ids,
+        } = fields;
         let key = match settings.key_mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
@@ -103,11 +126,12 @@ impl Shape {
         };
         columns.extend(added.iter().map(|(name, kind)| ((*name).to_owned(), (*kind).into())));
         let column = |(name, column_type): (String, ColumnType)| ShapeColumn {
+            id: ids.get(&name).cloned(),
             name: if settings.keeps_case { name } else { name.to_lowercase() },
             column_type,
         };
         Ok(Arc::new(Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            id: next_id(),
             table: table_name(settings, topic, &source)?,
             source: source.identity(),
             provenance,
@@ -118,11 +142,86 @@ impl Shape {
                 record_key.clone()
             },
             is_complete,
+            is_described,
+            identity,
             source_names: source,
             record_key,
             fields,
             by_field,
         }))
+    }
+
+    /// Returns a changed copy, which has its own [`Self::id`].
+    pub(crate) fn modified(&self, change: impl FnOnce(&mut Self)) -> Arc<Self> {
+        let mut copy = Self { id: next_id(), ..self.clone() };
+        change(&mut copy);
+        Arc::new(copy)
+    }
+
+    /// Returns the table without columns and ids. Such a shape never creates or alters a table.
+    pub(crate) fn bare(&self) -> Arc<Self> {
+        self.modified(|bare| {
+            (bare.columns, bare.key, bare.record_key) = Default::default();
+            (bare.is_complete, bare.identity) = (false, None);
+        })
+    }
+
+    /// Returns the source partition, if this shape writes it to its partitioned table.
+    pub(crate) fn partition(&self) -> Option<&Partition> {
+        self.identity.as_ref()?.partition.as_ref()
+    }
+
+    pub(super) fn add_partition_column(&mut self) {
+        if !self.key.is_empty() {
+            self.key.push(self.columns.len());
+        }
+        let (name, column_type) = (SOURCE_PARTITION.to_owned(), SqlType::Text(Some(128)).into());
+        self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
+    }
+
+    /// Takes [`SOURCE_PARTITION`] out of the key if the other key columns form one of a table's
+    /// unique `keys`.
+    pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
+        let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
+        let plain = self.key.split_last().map_or(&[][..], |(_, plain)| plain);
+        let is_plain = |key: &Vec<String>| {
+            key.len() == plain.len() && plain.iter().all(|at| key.contains(&self.columns[*at].name))
+        };
+        match has_column && keys.iter().any(is_plain) {
+            true => self.modified(|shape| shape.key = plain.to_vec()),
+            false => Arc::clone(self),
+        }
+    }
+
+    pub(crate) fn column_by_id(&self, id: &str) -> Option<&ShapeColumn> {
+        self.columns.iter().find(|column| column.id.as_deref() == Some(id))
+    }
+
+    /// Returns the ids of the key's columns, sorted.
+    pub(crate) fn key_ids(&self) -> Vec<String> {
+        let mut ids: Vec<_> =
+            self.key.iter().filter_map(|at| self.columns[*at].id.clone()).collect();
+        ids.sort();
+        ids
+    }
+
+    /// Returns true if a schema change of one shape's table can affect the other's records.
+    pub(crate) fn is_related(&self, other: &Self) -> bool {
+        let (own, others) = (self.relatives(), other.relatives());
+        let id = |shape: &Self| shape.identity.as_ref().map(|identity| identity.table_id.clone());
+        let is_same = |a: &Self, b: &Self| a.table == b.table || id(a).is_some() && id(a) == id(b);
+        let has_left =
+            |shape: &Self| shape.identity.as_ref().is_some_and(|own| own.former_parents.is_some());
+        has_left(self)
+            || has_left(other)
+            || own.iter().any(|a| others.iter().any(|b| is_same(a, b)))
+    }
+
+    /// Returns this shape, the one before its change, and their partitioned tables.
+    fn relatives(&self) -> Vec<&Self> {
+        let near =
+            self.identity.iter().flat_map(|identity| identity.before.iter().chain(&identity.root));
+        near.flat_map(|shape| shape.relatives()).chain([self]).collect()
     }
 
     pub(crate) fn is_from_sql_server(&self) -> bool {
@@ -168,18 +267,29 @@ fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<
 
 #[cfg(test)]
 impl Shape {
+    /// Returns table `t`. Each column is `ID NAME TYPE` in PostgreSQL's terms, with `*` before the
+    /// id of a key column.
+    pub(crate) fn described(settings: &Settings, columns: &str, identity: Identity) -> Arc<Self> {
+        let mut fields =
+            Fields { is_complete: true, identity: Some(identity), ..Fields::default() };
+        for column in columns.split(", ") {
+            let [id, name, declared] = column.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{column}")
+            };
+            fields.columns.push((name.to_owned(), ColumnType::parse(Origin::Postgres, declared)));
+            fields.ids.insert(name.to_owned(), id.trim_start_matches('*').to_owned());
+            fields.key.extend(id.starts_with('*').then(|| name.to_owned()));
+        }
+        Self::new(settings, "t", fields).unwrap()
+    }
+
     /// Returns a table with the integer columns `id`, which is the key, and `n`.
     pub(crate) fn for_test(table: &str) -> Arc<Self> {
         let values = [("connection.url".to_owned(), "postgres://u@h/d".to_owned())].into();
         let config = crate::keys::highwater().parse(&values, &[]).unwrap();
         let columns = ["id", "n"].map(|name| (name.to_owned(), SqlType::Integer(32).into())).into();
-        let fields = Fields {
-            source: SourceNames::default(),
-            provenance: None,
-            columns,
-            key: vec!["id".to_owned()],
-            is_complete: true,
-        };
+        let key = vec!["id".to_owned()];
+        let fields = Fields { columns, key, is_complete: true, ..Fields::default() };
         Self::new(&Settings::new(&config, false).unwrap(), table, fields).unwrap()
     }
 }

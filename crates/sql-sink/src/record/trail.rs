@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_connector::{SinkContext, TableDescription, TableKey, schema_topic};
 use memchr::memmem;
 use serde::Deserialize;
@@ -13,15 +13,12 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::action::remove_placeholders;
+use super::described::Described;
 use super::naming::SourceNames;
-use super::shape::Fields;
 use super::{Cell, Event, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
-use crate::settings::{KeyMode, Settings};
-use crate::types::{ColumnType, Origin, SqlType};
-
-/// The key field of an Oracle table that has no key.
-const ROW_ID: &str = "ROWID";
+use crate::settings::Settings;
+use crate::types::SqlType;
 
 /// Returns true if `value` is a change envelope whose column values are in the source database's
 /// text form. An envelope with Debezium's value formats is recognized by its final `ts_ns`.
@@ -43,17 +40,22 @@ pub(super) fn payload(value: &[u8]) -> &[u8] {
     wrapped.map_or(value, |payload| payload.get().as_bytes())
 }
 
-/// The cache key of a table shape: topic, table, version, whether records are keyed by ROWID, and
-/// whether they contain rows.
-type ShapeKey = (Arc<str>, String, Option<u32>, bool, bool);
+/// The facts of a record that determine its shape.
+#[derive(PartialEq, Eq, Hash)]
+struct ShapeKey {
+    topic: Arc<str>,
+    table: String,
+    version: Option<u32>,
+    has_row_id: bool,
+    has_rows: bool,
+}
 
 /// A reader of Highwater's own envelopes. It caches the table descriptions from schema topics, and
 /// the target table shapes derived from them.
 #[derive(Default)]
 pub(super) struct TrailReader {
     descriptions: HashMap<String, HashMap<TableKey, TableDescription>>,
-    /// Each shape, and whether its binary values are in base64.
-    shapes: HashMap<ShapeKey, (Arc<Shape>, bool)>,
+    shapes: HashMap<ShapeKey, Arc<Shape>>,
 }
 
 impl TrailReader {
@@ -62,22 +64,38 @@ impl TrailReader {
         (settings, context): (&Settings, &dyn SinkContext),
         topic: &Arc<str>,
         event: &mut ChangeEvent<'_>,
+        is_trail: bool,
         value: &[u8],
     ) -> Result<Event> {
         let row_id = event.key.filter(|key| key.starts_with(br#"{"ROWID":"#));
         let version = event.hw.table_version.filter(|_| has_source_text(value));
         let table = event.table.take().unwrap_or_default();
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
-        let key = (Arc::clone(topic), table, version, row_id.is_some(), has_rows);
-        let (shape, is_base64) = match self.shapes.get(&key) {
-            Some(known) => known.clone(),
-            None => {
-                let fields = self.fields(settings, context, &key, value).await?;
-                let is_base64 = fields.source.connector.as_deref() == Some("oracle");
-                let known = (Shape::new(settings, topic, fields)?, is_base64);
-                self.shapes.entry(key).or_insert(known).clone()
+        let key = ShapeKey {
+            topic: Arc::clone(topic),
+            table,
+            version,
+            has_row_id: row_id.is_some(),
+            has_rows,
+        };
+        let change =
+            event.schema_change().map_err(|_| unreadable("the schema change is not readable"))?;
+        let shape = match (change, self.shapes.get(&key)) {
+            (Some(change), _) => {
+                described(settings, &key, event, is_trail, value)?.changed_shape(&change)?
+            }
+            // The source has no ids, so the next row shows the change.
+            _ if event.operation == Operation::Ddl => {
+                described(settings, &key, event, is_trail, value)?.bare_shape()?
+            }
+            (None, Some(known)) => Arc::clone(known),
+            (None, None) => {
+                let described = described(settings, &key, event, is_trail, value)?;
+                let shape = self.shape(context, &described, &key.table, version).await?;
+                Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
+        let is_base64 = shape.source_names.connector.as_deref() == Some("oracle");
         let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
             let Some(image) = image else { return Ok(None) };
             let mut row = shape.empty_row();
@@ -92,7 +110,7 @@ impl TrailReader {
             operation: event.operation,
             before,
             after,
-            is_trail: false,
+            is_trail,
             is_partial: !event.states.is_empty(),
         };
         if !event.states.is_empty() {
@@ -104,68 +122,60 @@ impl TrailReader {
         Ok(read)
     }
 
-    async fn fields(
+    /// Returns the shape of a table version. A record without rows needs no description.
+    async fn shape(
         &mut self,
-        settings: &Settings,
         context: &dyn SinkContext,
-        (_, table, version, has_row_id, has_rows): &ShapeKey,
-        value: &[u8],
-    ) -> Result<Fields> {
-        #[derive(Deserialize)]
-        struct Envelope {
-            source: Value,
-        }
-        let invalid = |_| unreadable("the envelope's source is not readable");
-        let Envelope { source } = serde_json::from_slice(value).map_err(invalid)?;
-        let provenance = Provenance::read(|name| match source.get(name)? {
-            Value::Number(number) => Some(number.to_string()),
-            other => other.as_str().map(str::to_owned),
-        });
-        let source = SourceNames::deserialize(source).map_err(invalid)?;
-        let mut fields =
-            Fields { source, provenance, columns: Vec::new(), key: Vec::new(), is_complete: false };
-        let topic = schema_topic(fields.source.name.as_deref().unwrap_or_default());
-        let key = TableKey { table: table.clone(), version: version.unwrap_or_default() };
+        described: &Described<'_>,
+        table: &str,
+        version: Option<u32>,
+    ) -> Result<Arc<Shape>> {
+        let topic = schema_topic(described.source.name.as_deref().unwrap_or_default());
+        let key = TableKey { table: table.to_owned(), version: version.unwrap_or_default() };
         let known = self.descriptions.entry(topic.clone()).or_default();
         if version.is_some() && !known.contains_key(&key) {
             let all = context.table_descriptions(&topic).await?;
             *known = all.into_iter().map(|description| (description.key(), description)).collect();
         }
-        let Some(description) = known.get(&key) else {
-            let what =
-                format!("topic {topic} does not describe version {} of {table}", key.version);
-            return if *has_rows { Err(unreadable(what)) } else { Ok(fields) };
-        };
-        let origin = fields.source.connector.as_deref().and_then(Origin::of_connector);
-        for column in &description.columns {
-            let column_type = column_type(origin, &column.source_type, &column.json_type);
-            fields.columns.push((column.name.clone(), column_type));
-            if column.key || settings.key_mode == KeyMode::RecordValue {
-                fields.key.push(column.name.clone());
-            }
+        match known.get(&key) {
+            Some(description) => described.shape(description),
+            None if described.has_rows => Err(unreadable(format!(
+                "topic {topic} does not describe version {} of {table}",
+                key.version
+            ))),
+            None => described.bare_shape(),
         }
-        if *has_row_id && fields.key.is_empty() {
-            fields.columns.push((ROW_ID.to_owned(), SqlType::Text(Some(255)).into()));
-            fields.key.push(ROW_ID.to_owned());
-        }
-        // A mark does not show whether Oracle's rows are keyed by ROWID.
-        let is_complete = *has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
-        Ok(Fields { is_complete, ..fields })
     }
 }
 
-fn column_type(origin: Option<Origin>, source_type: &str, json_type: &str) -> ColumnType {
-    let parsed = origin.map_or(SqlType::Other.into(), |it| ColumnType::parse(it, source_type));
-    match (parsed.kind, json_type) {
-        // A domain, whose base type the description does not name.
-        (SqlType::Other, "boolean") => SqlType::Boolean.into(),
-        (SqlType::Other, "number") => SqlType::Decimal(None).into(),
-        // MySQL's time can be negative or longer than a day.
-        (SqlType::Time(digits), _) if origin == Some(Origin::MySql) => {
-            ColumnType { kind: SqlType::Interval(digits), ..parsed }
-        }
-        _ => parsed,
+/// Reads the envelope's `source`, and the other facts that a shape takes from a record.
+fn described<'a>(
+    settings: &'a Settings,
+    key: &'a ShapeKey,
+    event: &ChangeEvent<'_>,
+    is_trail: bool,
+    value: &[u8],
+) -> Result<Described<'a>> {
+    #[derive(Deserialize)]
+    struct Envelope {
+        source: Value,
     }
+    let invalid = |_| unreadable("the envelope's source is not readable");
+    let Envelope { source } = serde_json::from_slice(value).map_err(invalid)?;
+    let provenance = Provenance::read(|name| match source.get(name)? {
+        Value::Number(number) => Some(number.to_string()),
+        other => other.as_str().map(str::to_owned),
+    });
+    Ok(Described {
+        settings,
+        topic: &key.topic,
+        source: SourceNames::deserialize(source).map_err(invalid)?,
+        provenance,
+        generation: event.hw.generation.to_string(),
+        is_trail,
+        has_row_id: key.has_row_id,
+        has_rows: key.has_rows,
+    })
 }
 
 /// Stores the members of a JSON object in their columns.

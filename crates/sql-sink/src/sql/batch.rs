@@ -108,27 +108,37 @@ struct TableOrder {
     shape: Option<u64>,
     /// The indexes of the steps that use the table's current column layout, in ascending order.
     steps: Vec<usize>,
-    /// The last step that wrote each key, by the key's hash. A collision only adds an unnecessary
-    /// ordering constraint.
-    keys: HashMap<u64, usize>,
 }
 
 /// Groups row changes into steps. Actions that concern a whole table are ignored.
 pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
     let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::new());
-    let (mut tables, mut last_linked) = (HashMap::<&TableName, TableOrder>::new(), 0);
+    let (mut tables, mut last_linked) =
+        (HashMap::<(&TableName, Option<&str>), TableOrder>::new(), 0);
+    // The last step that wrote each key of a table, by the key's hash. A collision only adds an
+    // unnecessary ordering constraint.
+    let mut written = HashMap::<&TableName, HashMap<u64, usize>>::new();
     for (binding, action) in changes {
         let Some((verb, old, new)) = verb_and_rows(binding, action) else { continue };
-        let order = tables.entry(&binding.table.name).or_default();
+        // Rows of different partitions can meet only in the key, unless another index is unique.
+        let partition = binding.shape.partition().filter(|_| binding.table.unique_count <= 1);
+        let partition = partition.map(|partition| partition.id.as_str());
+        let order = tables.entry((&binding.table.name, partition)).or_default();
+        let written = written.entry(&binding.table.name).or_default();
         if order.shape.replace(binding.shape.id) != Some(binding.shape.id) {
             order.steps.clear();
         }
+        // A sum, because two partitions can have their columns in different orders.
         let hash = |row: &Row| {
-            binding.shape.key.iter().fold(0, |hash: u64, at| hasher.hash_one((hash, &row[*at])))
+            binding
+                .shape
+                .key
+                .iter()
+                .fold(0, |hash: u64, at| hash.wrapping_add(hasher.hash_one(&row[*at])))
         };
         let is_keyed = !binding.shape.key.is_empty();
         let keys = [is_keyed.then(|| hash(new)), (!std::ptr::eq(old, new)).then(|| hash(old))];
-        let after_keys = keys.iter().flatten().filter_map(|key| order.keys.get(key)).max();
+        let after_keys = keys.iter().flatten().filter_map(|key| written.get(key)).max();
         let is_independent = binding.has_independent_rows();
         let earliest = after_keys.map_or(0, |step| step + 1).max(match binding.table.is_linked {
             true => last_linked,
@@ -149,7 +159,7 @@ pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>
             order.steps.push(index);
         }
         steps[index].rows.push((old, new));
-        order.keys.extend(keys.into_iter().flatten().map(|key| (key, index)));
+        written.extend(keys.into_iter().flatten().map(|key| (key, index)));
         if binding.table.is_linked {
             last_linked = index;
         }

@@ -9,13 +9,20 @@ mod mysql;
 mod postgres;
 mod snapshot;
 mod table;
+mod value_list;
 
 pub(crate) use batch::{Step, Verb, steps};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
-pub(crate) use table::{Binding, Column, Table, alterations, creation};
+pub(crate) use table::{
+    Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,
+};
+pub(crate) use value_list::ValueList;
 
 use crate::record::TableName;
 use crate::types::Engine;
+
+/// The name of a PostgreSQL table while it moves to another schema, within one transaction.
+const MOVING: &str = "highwater_moving";
 
 /// The meaning of a statement's row count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +63,29 @@ impl Engine {
         join(name.schema.iter().chain([&name.table]), ".", |part| self.quote(part))
     }
 
+    /// Returns the statements that give a table another name, which may be in another schema.
+    pub(crate) fn renaming(self, from: &TableName, to: &TableName) -> Vec<String> {
+        let (old, new) = (self.qualified(from), self.qualified(to));
+        let renamed =
+            |old: &str, name: &str| format!("ALTER TABLE {old} RENAME TO {}", self.quote(name));
+        match (self, &to.schema) {
+            (Self::MySql, _) => vec![format!("RENAME TABLE {old} TO {new}")],
+            (Self::Postgres, Some(schema)) if from.schema != to.schema => {
+                let moved =
+                    |old: &str| format!("ALTER TABLE {old} SET SCHEMA {}", self.quote(schema));
+                if from.table == to.table {
+                    return vec![moved(&old)];
+                }
+                // Either name can be taken in the other schema.
+                let passing = |name: &TableName| {
+                    self.qualified(&TableName { table: MOVING.to_owned(), ..name.clone() })
+                };
+                vec![renamed(&old, MOVING), moved(&passing(from)), renamed(&passing(to), &to.table)]
+            }
+            (Self::Postgres, _) => vec![renamed(&old, &to.table)],
+        }
+    }
+
     /// Returns the statements of a step. `keys` is set while the table's snapshot is running.
     pub(crate) fn statements<'a>(
         self,
@@ -72,6 +102,14 @@ impl Engine {
 /// Quotes a string. The sessions of both engines are set up to treat a backslash as text.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Returns a value that fits a column as a literal of the column's type.
+pub(crate) fn typed_literal(engine: Engine, column: &Column, text: &str) -> String {
+    match engine {
+        Engine::Postgres => format!("{}::{}", literal(text), column.detail),
+        Engine::MySql => mysql::typed_literal(column, text),
+    }
 }
 
 fn join<T>(

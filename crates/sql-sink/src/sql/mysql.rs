@@ -1,18 +1,20 @@
 //! Writes a step as MySQL statements with literals. Inserts and deletes have many rows each.
 
-use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
+use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
 use crate::record::Row;
-use crate::types::{SqlType, is_number};
+use crate::types::{Engine, SqlType, is_number};
 
 /// Size in bytes at which a statement takes no more rows. It is far below `max_allowed_packet`.
 const STATEMENT_BYTES: usize = 256 << 10;
 
-/// Returns a cell as an SQL literal. Numbers are not quoted, because MySQL compares a number with a
-/// string as floating point.
 fn value(step: &Step<'_>, row: &Row, at: usize) -> String {
-    let Some((text, column)) = row[at].text().zip(step.binding.column(at)) else {
-        return "NULL".to_owned();
-    };
+    let value = row[at].text().zip(step.binding.column(at));
+    value.map_or_else(|| "NULL".to_owned(), |(text, column)| typed_literal(column, text))
+}
+
+/// Returns a value as an SQL literal. Numbers are not quoted, because MySQL compares a number with
+/// a string as floating point.
+pub(super) fn typed_literal(column: &Column, text: &str) -> String {
     let is_all = |text: &str, is: fn(&u8) -> bool| text.as_bytes().iter().all(is);
     match (column.kind, text.strip_prefix("\\x")) {
         (kind, _) if kind.is_numeric() && is_number(text) => text.to_owned(),
@@ -77,17 +79,40 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     };
     let by_key =
         |head: &str, alias| listing(step, [head, " OR ", ""], |row| has_key(step, alias, row));
+    let list = step.binding.list.as_ref().and_then(|list| {
+        let values =
+            list.indexes(step)?.into_iter().map(|at| format!("t.{}", step.binding.quoted(at)));
+        Some((list, values.collect::<Vec<_>>()))
+    });
     let mut statements = match step.verb {
         Verb::Insert => insert(""),
         Verb::Upsert => insert(&on_duplicate(step)),
         Verb::Update { moves, inserts } => {
             step.rows.iter().flat_map(|rows| update(step, *rows, moves, inserts)).collect()
         }
-        Verb::Delete => return by_key(&format!("DELETE FROM {table} WHERE "), ""),
+        Verb::Delete => {
+            // No other row has the listed values if they are the whole key.
+            let unlisted = list.filter(|(_, values)| values.len() == step.binding.shape.key.len());
+            let unlisted = unlisted.into_iter().flat_map(|(list, values)| {
+                let joined = list.joined(Engine::MySql, &values);
+                by_key(
+                    &format!(
+                        "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined} WHERE "
+                    ),
+                    "t.",
+                )
+            });
+            return unlisted.chain(by_key(&format!("DELETE FROM {table} WHERE "), "")).collect();
+        }
         Verb::UpdateOne | Verb::DeleteOne => {
             return step.rows.iter().map(|rows| change_one(step, *rows)).collect();
         }
     };
+    if let Some((list, values)) = list {
+        let [head, tail] = list.addition(Engine::MySql, &values);
+        let head = format!("{head}{table} t WHERE ");
+        statements.extend(listing(step, [&head, " OR ", &tail], |row| has_key(step, "t.", row)));
+    }
     if let Some(keys) = keys.filter(|_| !step.binding.shape.key.is_empty()) {
         let head = format!(
             "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",

@@ -3,6 +3,7 @@
 
 use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
 use crate::record::Row;
+use crate::types::Engine;
 
 /// The parameters of a statement, under the alias `s`. `n3` is column 3 of the new row, and `o3` of
 /// the old row.
@@ -75,10 +76,16 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
         Verb::Delete => {
             let sql =
                 format!("DELETE FROM {table} t USING {} WHERE {}", by_key.relation(), is_new());
-            return vec![by_key.statement(sql, Count::Ignored)];
+            return [by_key.statement(sql, Count::Ignored)]
+                .into_iter()
+                .chain(listing(step))
+                .collect();
         }
-        Verb::UpdateOne | Verb::DeleteOne => return vec![change_one(step)],
+        Verb::UpdateOne | Verb::DeleteOne => {
+            return [change_one(step)].into_iter().chain(listing(step)).collect();
+        }
     };
+    statements.extend(listing(step));
     if let Some(keys) = keys.filter(|_| !key.is_empty()) {
         // The hashes come first, so that the planner has no join with them to choose.
         let hashes = format!(
@@ -94,6 +101,25 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
         statements.push(by_key.statement(sql, Count::Ignored));
     }
     statements
+}
+
+/// Returns the statement that keeps a partition's list of values up to date.
+fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
+    let list = step.binding.list.as_ref()?;
+    let columns = list.indexes(step)?;
+    let stored = |at: &usize| Some(format!("s.n{at}::{}", step.binding.column(*at)?.declared));
+    let values = columns.iter().map(stored).collect::<Option<Vec<_>>>()?;
+    let source = Source { step, old: &[], new: &columns };
+    let sql = match step.verb {
+        // No other row has the listed values if they are the whole key.
+        Verb::Delete if columns.len() == step.binding.shape.key.len() => {
+            let joined = list.joined(Engine::Postgres, &values);
+            format!("DELETE FROM {SNAPSHOT_KEYS} k USING {} WHERE {joined}", source.relation())
+        }
+        Verb::Delete | Verb::DeleteOne => return None,
+        _ => list.addition(Engine::Postgres, &values).join(&source.relation()),
+    };
+    Some(source.statement(sql, Count::Ignored))
 }
 
 fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {

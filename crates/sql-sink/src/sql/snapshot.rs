@@ -7,7 +7,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::{Binding, join};
-use crate::record::DELETED;
+use crate::record::{DELETED, TableName};
 use crate::types::Engine;
 
 /// Name of the table that holds the key hashes of the rows that a running snapshot has not yet
@@ -25,28 +25,36 @@ pub(crate) struct SnapshotKeys {
     table: String,
 }
 
-fn id(name: &str) -> i64 {
+pub(super) fn id(name: &str) -> i64 {
     let digest = Sha256::digest(name);
     i64::from_be_bytes(std::array::from_fn(|at| digest[at])) & i64::MAX
+}
+
+fn table_id(connector: &str, name: &str) -> i64 {
+    id(&format!("{connector}\0{name}"))
+}
+
+/// Returns the SQL expression that hashes a list of SQL expressions.
+pub(super) fn row_hash(engine: Engine, values: &[String]) -> String {
+    match engine {
+        Engine::Postgres => format!("sha256(convert_to(ROW({})::text, 'UTF8'))", values.join(", ")),
+        Engine::MySql => {
+            let hex =
+                join(values, ", ", |value| format!("IFNULL(HEX(CAST({value} AS BINARY)), '-')"));
+            format!("UNHEX(SHA2(CONCAT_WS(',', {hex}), 256))")
+        }
+    }
 }
 
 impl SnapshotKeys {
     /// Builds the SQL that hashes a table's keys. Returns `None` for a table without a key.
     pub(crate) fn of(engine: Engine, connector: &str, binding: &Binding) -> Option<Self> {
         let key = Some(binding.identity(engine)).filter(|key| !key.is_empty())?;
-        let hash = match engine {
-            Engine::Postgres => {
-                format!(
-                    "sha256(convert_to(ROW({})::text, 'UTF8'))",
-                    join(key, ", ", |it| format!("t.{it}"))
-                )
-            }
-            Engine::MySql => {
-                let hex = join(key, ", ", |it| format!("IFNULL(HEX(CAST(t.{it} AS BINARY)), '-')"));
-                format!("UNHEX(SHA2(CONCAT_WS(',', {hex}), 256))")
-            }
-        };
-        let table_id = id(&format!("{connector}\0{}", binding.name));
+        let values: Vec<_> = key.iter().map(|column| format!("t.{column}")).collect();
+        let hash = row_hash(engine, &values);
+        // Each partition in a table has its own snapshots.
+        let name = binding.shape.partition().map_or(&binding.name, |partition| &partition.id);
+        let table_id = table_id(connector, name);
         Some(Self { connector_id: id(connector), table_id, hash, table: binding.rows.clone() })
     }
 
@@ -56,15 +64,34 @@ impl SnapshotKeys {
         format!("k.table_id = {} AND k.key_hash = {}", self.table_id, self.hash)
     }
 
-    pub(crate) fn record(&self) -> String {
+    /// Returns the statement that stores the hashes of all rows, or of those that satisfy `scope`.
+    pub(crate) fn record(&self, scope: Option<&str>) -> String {
         let Self { connector_id, table_id, hash, table } = self;
         format!(
-            "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {connector_id}, {table_id}, {hash} FROM {table} t"
+            "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {connector_id}, {table_id}, {hash} FROM {table} t WHERE {}",
+            scope.unwrap_or("TRUE")
         )
     }
 
     pub(crate) fn discard(&self) -> String {
         format!("DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {}", self.table_id)
+    }
+
+    /// Returns the statement that discards the hashes of a table, given by its quoted name, or of a
+    /// partition, given by its id.
+    pub(crate) fn discard_named(connector: &str, name: &str) -> String {
+        format!("DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {}", table_id(connector, name))
+    }
+
+    /// Returns the statement that lets a running snapshot continue under the table's new name.
+    pub(crate) fn renaming(
+        engine: Engine,
+        connector: &str,
+        from: &TableName,
+        to: &TableName,
+    ) -> String {
+        let [old, new] = [from, to].map(|name| table_id(connector, &engine.qualified(name)));
+        format!("UPDATE {SNAPSHOT_KEYS} SET table_id = {new} WHERE table_id = {old}")
     }
 
     pub(crate) fn discard_all(connector: &str) -> String {
@@ -90,24 +117,34 @@ impl SnapshotKeys {
 }
 
 impl Engine {
-    /// Returns the statements that remove all rows of the tables. In PostgreSQL the tables may
-    /// refer to each other.
+    /// Returns the statements that remove all rows of the tables, or those that satisfy a table's
+    /// condition in `scopes`. In PostgreSQL the tables may refer to each other.
     ///
     /// `TRUNCATE` is not used, because it would commit in MySQL, and in PostgreSQL show an empty
     /// table to older transactions.
-    pub(crate) fn clear(self, tables: &[&str], is_soft: bool) -> Vec<String> {
-        let each = |table: &&str| match is_soft {
-            true => format!("UPDATE {table} SET {DELETED} = true WHERE {DELETED} IS NOT TRUE"),
-            false => format!("DELETE FROM {table}"),
+    pub(crate) fn clear(
+        self,
+        tables: &[&str],
+        scopes: &[Option<String>],
+        is_soft: bool,
+    ) -> Vec<String> {
+        let each = |(table, scope): (&&str, &Option<String>)| match (scope.as_deref(), self) {
+            _ if is_soft => format!(
+                "UPDATE {table} t SET {DELETED} = true WHERE {DELETED} IS NOT TRUE AND {}",
+                scope.as_deref().unwrap_or("TRUE")
+            ),
+            (None, _) => format!("DELETE FROM {table}"),
+            (Some(scope), Self::Postgres) => format!("DELETE FROM {table} t WHERE {scope}"),
+            (Some(scope), Self::MySql) => format!("DELETE t FROM {table} t WHERE {scope}"),
         };
+        let statements = tables.iter().zip(scopes).map(each);
         match (self, tables) {
             (Self::Postgres, [_, _, ..]) => {
-                let parts = join(tables.iter().enumerate(), ", ", |(at, it)| {
-                    format!("c{at} AS ({})", each(it))
-                });
+                let parts =
+                    join(statements.enumerate(), ", ", |(at, sql)| format!("c{at} AS ({sql})"));
                 vec![format!("WITH {parts} SELECT")]
             }
-            _ => tables.iter().map(each).collect(),
+            _ => statements.collect(),
         }
     }
 }

@@ -4,19 +4,40 @@ use std::sync::Arc;
 
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
+use serde::{Deserialize, Serialize};
 
-use super::{join, literal};
+use super::{ValueList, join, literal};
 use crate::error::{Result, bad_record, code, patch, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
 use crate::types::{
     ColumnType, Engine, Limit, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
+    reads_back,
 };
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
 
+/// The beginning of the comment that identifies a table which the sink has created in MySQL.
+pub(crate) const MARKER: &str = "highwater:";
+
+/// A value that stays with a target table through renames, and differs for a table that replaces it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Marker {
+    /// In PostgreSQL, the OID of `highwater_tables`. It shows when a restore has changed all OIDs.
+    pub(crate) scope: String,
+    /// PostgreSQL's OID of the table. In MySQL, the table's comment if the sink wrote it.
+    pub(crate) table: String,
+}
+
+impl Marker {
+    /// Returns whether `other` marks the same table, or `None` if this marker cannot tell.
+    pub(crate) fn is_same(&self, other: &Self) -> Option<bool> {
+        (!self.table.is_empty() && self.scope == other.scope).then(|| self.table == other.table)
+    }
+}
+
 /// A column as the target's catalog describes it.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) kind: SqlType,
@@ -31,6 +52,29 @@ pub(crate) struct Column {
     /// Whether the column is GENERATED ALWAYS AS IDENTITY, which no update may set.
     pub(crate) is_identity: bool,
     pub(crate) can_widen: bool,
+    /// Whether an insert that omits the column gives it a value.
+    pub(crate) has_default: bool,
+    /// PostgreSQL's column number, which a rename keeps. In MySQL, the column's position.
+    pub(crate) number: u32,
+}
+
+impl Column {
+    /// Returns true for MariaDB's JSON, which is `longtext` with a constraint.
+    pub(crate) fn checks_json(&self) -> bool {
+        self.detail.contains("json_valid(")
+    }
+
+    /// Returns the clause of ALTER TABLE that lets the column be NULL.
+    pub(crate) fn nullable_clause(&self, engine: Engine) -> String {
+        match (engine, engine.quote(&self.name)) {
+            (Engine::Postgres, name) => format!("ALTER {name} DROP NOT NULL"),
+            (Engine::MySql, name) => {
+                let detail =
+                    self.detail.replace(" NOT NULL", " NULL").replace(" AUTO_INCREMENT", "");
+                format!("MODIFY {name} {}{detail}", self.declared)
+            }
+        }
+    }
 }
 
 /// A table as the target's catalog describes it.
@@ -48,11 +92,19 @@ pub(crate) struct Table {
     pub(crate) primary_key: Option<(String, Vec<String>)>,
     /// Whether other tables inherit from this table. Their rows do not belong to it.
     pub(crate) is_inherited: bool,
+    pub(crate) marker: Marker,
 }
 
 impl Table {
+    /// Returns the table reference for `UPDATE`, `DELETE` and `SELECT`. It has `ONLY` if other
+    /// tables inherit from the table.
+    pub(crate) fn rows(&self, engine: Engine) -> String {
+        let name = engine.qualified(&self.name);
+        if self.is_inherited { format!("ONLY {name}") } else { name }
+    }
+
     /// Finds a column by name. For MySQL, case is ignored if there is no exact match.
-    fn column(&self, engine: Engine, name: &str) -> Option<&Column> {
+    pub(crate) fn column(&self, engine: Engine, name: &str) -> Option<&Column> {
         let folded =
             || self.columns.iter().find(|it| it.name.to_lowercase() == name.to_lowercase());
         let exact = self.columns.iter().find(|it| it.name == name);
@@ -67,8 +119,7 @@ pub(crate) struct Binding {
     pub(crate) table: Arc<Table>,
     /// The table's name, quoted.
     pub(crate) name: String,
-    /// The table reference for `UPDATE`, `DELETE` and `SELECT`. It has `ONLY` if other tables
-    /// inherit from the table.
+    /// The table reference that [`Table::rows`] returns.
     pub(crate) rows: String,
     /// The target column and its quoted name for each of the shape's columns. `None` for a column
     /// that is not written.
@@ -78,6 +129,8 @@ pub(crate) struct Binding {
     limits: Vec<Option<Limit>>,
     /// Whether a unique index covers exactly the key.
     pub(crate) has_unique_key: bool,
+    /// The list that each write must update, if the rows come from a partition that has one.
+    pub(crate) list: Option<ValueList>,
 }
 
 impl Binding {
@@ -104,8 +157,8 @@ impl Binding {
             table.keys.iter().any(|key| key.len() == shape.key.len() && key.iter().all(is_key));
         let (shape, table) = (Arc::clone(shape), Arc::clone(table));
         let name = engine.qualified(&table.name);
-        let rows = if table.is_inherited { format!("ONLY {name}") } else { name.clone() };
-        Ok(Self { name, rows, shape, table, columns, limits, has_unique_key })
+        let rows = table.rows(engine);
+        Ok(Self { name, rows, shape, table, columns, limits, has_unique_key, list: None })
     }
 
     /// Rejects a table that would refuse or misplace the updates of these records.
@@ -127,14 +180,7 @@ impl Binding {
         }
         let columns = join(key, ", ", |at| self.quoted(*at).to_owned());
         let old = self.table.columns.iter().filter(|column| primary.contains(&column.name));
-        let nullable = join(old, "", |column| match (engine, engine.quote(&column.name)) {
-            (Engine::Postgres, name) => format!(", ALTER {name} DROP NOT NULL"),
-            (Engine::MySql, name) => {
-                let detail =
-                    column.detail.replace(" NOT NULL", " NULL").replace(" AUTO_INCREMENT", "");
-                format!(", MODIFY {name} {}{detail}", column.declared)
-            }
-        });
+        let nullable = join(old, "", |column| format!(", {}", column.nullable_clause(engine)));
         let what =
             format!("the source's key is ({columns}), but table {table} has another primary key");
         let remedy = format!(
@@ -210,7 +256,9 @@ impl Binding {
                 Cell::Text(text) => {
                     let kinds = (columns[at].column_type.kind, target.kind);
                     let truncates = settings.truncates_times && !is_key;
-                    let checked = self.limits[at].map_or(Ok(()), |it| it.check(text, truncates));
+                    let checked = reads_back(text, kinds, self.shape.is_described).and_then(|()| {
+                        self.limits[at].map_or(Ok(()), |it| it.check(text, truncates))
+                    });
                     match checked.and_then(|()| fit(text, kinds, settings.engine(), truncates)) {
                         Err(Unfit::FractionalSeconds) if is_key => Some(Unfit::Other(KEY_DIGITS)),
                         fitted => fitted.err(),
@@ -263,6 +311,17 @@ fn exceeds_row_size(shape: &Shape) -> bool {
     in_page > 7_000 || sizes.sum::<u32>() > 55_000
 }
 
+/// Returns the type that the sink gives to one of a shape's columns.
+pub(crate) fn declared_type(engine: Engine, shape: &Shape, at: usize) -> String {
+    let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
+    match column.column_type.kind {
+        SqlType::Text(_) if engine == Engine::MySql && !is_key && exceeds_row_size(shape) => {
+            "longtext".to_owned()
+        }
+        _ => declare(engine, &column.column_type, if is_key { shape.key.len() } else { 0 }),
+    }
+}
+
 /// Returns a column's definition. Only key columns are NOT NULL, because a later version of the
 /// source table may lack any other.
 fn definition(
@@ -273,20 +332,33 @@ fn definition(
     is_new_table: bool,
 ) -> String {
     let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
-    let declared = match column.column_type.kind {
-        SqlType::Text(_) if engine == Engine::MySql && !is_key && exceeds_row_size(shape) => {
-            "longtext".to_owned()
-        }
-        _ => declare(engine, &column.column_type, if is_key { shape.key.len() } else { 0 }),
-    };
+    let declared = declared_type(engine, shape, at);
     let is_text = matches!(ColumnType::parse(engine.into(), &declared).kind, SqlType::Text(_));
     let collation = if is_text { collation } else { "" };
     let null = if is_key && is_new_table { "NOT NULL" } else { "NULL" };
     format!("{} {declared}{collation} {null}", engine.quote(&column.name))
 }
 
-/// Returns the statement that creates a table. `collation` is the clause for text columns.
-pub(crate) fn creation(engine: Engine, collation: &str, shape: &Shape) -> String {
+/// Returns the statement that adds one of a shape's columns to a table.
+pub(crate) fn addition(
+    engine: Engine,
+    collation: &str,
+    shape: &Shape,
+    at: usize,
+    table: &Table,
+) -> String {
+    let definition = definition(engine, collation, shape, at, false);
+    format!("ALTER TABLE {} ADD COLUMN {definition}", engine.qualified(&table.name))
+}
+
+/// Returns the statement that creates a table. `collation` is the clause for text columns, and
+/// `token` makes the table's [`Marker`] unique in MySQL.
+pub(crate) fn creation(
+    engine: Engine,
+    collation: &str,
+    shape: &Shape,
+    token: Option<&str>,
+) -> String {
     let is_typed = |at: &usize| shape.columns[*at].column_type.kind != SqlType::Unknown;
     let typed = (0..shape.columns.len()).filter(is_typed);
     let mut parts = join(typed, ", ", |at| definition(engine, collation, shape, at, true));
@@ -294,7 +366,9 @@ pub(crate) fn creation(engine: Engine, collation: &str, shape: &Shape) -> String
         let key = join(&shape.key, ", ", |at| engine.quote(&shape.columns[*at].name));
         parts += &format!(", PRIMARY KEY ({key})");
     }
-    let options = if engine == Engine::MySql { " ENGINE=InnoDB" } else { "" };
+    let comment = token.map(|token| format!(" COMMENT='{MARKER}{token}'")).unwrap_or_default();
+    let options =
+        if engine == Engine::MySql { format!(" ENGINE=InnoDB{comment}") } else { String::new() };
     format!("CREATE TABLE IF NOT EXISTS {} ({parts}){options}", engine.qualified(&shape.table))
 }
 
@@ -307,7 +381,7 @@ pub(crate) fn alterations(
     table: &Table,
 ) -> Option<String> {
     let engine = settings.engine();
-    let widens = settings.evolution == Evolution::Widen && shape.is_complete;
+    let widens = settings.evolution >= Evolution::Widen && shape.is_complete;
     let mut clauses = Vec::new();
     for (at, wanted) in shape.columns.iter().enumerate() {
         let key_columns = if shape.key.contains(&at) { shape.key.len() } else { 0 };

@@ -236,6 +236,7 @@ impl Target {
                 literal(&self.connector)
             ))
             .await?;
+            self.forget_dropped_tables().await?;
         }
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }

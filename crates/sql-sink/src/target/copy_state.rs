@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::Target;
 use super::checkpoint::TABLES;
 use crate::error::Result;
-use crate::record::Shape;
+use crate::record::{Partition, Shape, TableName};
 use crate::sql::literal;
 
 /// The reason that a target table differs from its source table. A later variant outranks an
@@ -20,6 +20,8 @@ use crate::sql::literal;
 pub(crate) enum Defect {
     /// The source skipped a change, or a change lacked values or matched no row.
     MissedChanges,
+    /// A schema change left the table without values that only a snapshot can supply.
+    Unfilled,
     /// The table was dropped in the target.
     Dropped,
 }
@@ -51,6 +53,30 @@ pub(crate) enum CopyEvent {
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
     MissedChange,
+    Unfilled,
+    /// The source has dropped every column that lacked values.
+    Filled,
+}
+
+/// The name under which a copy's state is stored, and its source table.
+pub(crate) struct CopyName {
+    pub(crate) table: TableName,
+    pub(crate) source: Option<String>,
+}
+
+impl From<&Partition> for CopyName {
+    fn from(partition: &Partition) -> Self {
+        Self { table: partition.name.clone(), source: partition.source.clone() }
+    }
+}
+
+impl Shape {
+    /// Returns the name of the copy's state. Each partition in a table has its own.
+    pub(crate) fn copy_name(&self) -> CopyName {
+        let source = self.source.as_ref().map(|(_, table)| table.clone());
+        self.partition()
+            .map_or_else(|| CopyName { table: self.table.clone(), source }, CopyName::from)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -84,6 +110,13 @@ impl CopyState {
             CopyEvent::Skipped => self.snapshot = None,
             // A running snapshot still reads the row that such a change did not find.
             CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
+            CopyEvent::Unfilled => {
+                self.defect = self.defect.max(Some(Defect::Unfilled));
+                self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
+            }
+            CopyEvent::Filled => {
+                self.defect = self.defect.filter(|defect| *defect != Defect::Unfilled)
+            }
         }
         self
     }
@@ -115,7 +148,8 @@ impl Target {
     /// satisfy a SQL condition, by table.
     async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
         let sql = format!(
-            "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' AND {condition}",
+            "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' \
+             AND target_table LIKE '#%' AND {condition}",
             literal(&self.connector)
         );
         let state = |row: Vec<String>| {
@@ -125,8 +159,8 @@ impl Target {
         Ok(self.query(&sql).await?.into_iter().filter_map(state).collect())
     }
 
-    pub(crate) async fn copy_state(&mut self, shape: &Shape) -> Result<CopyState> {
-        let condition = format!("target_table = {}", row_name(&shape.table.to_string()));
+    pub(crate) async fn copy_state(&mut self, table: &TableName) -> Result<CopyState> {
+        let condition = format!("target_table = {}", row_name(&table.to_string()));
         Ok(self.copy_states(&condition).await?.into_values().next().unwrap_or_default())
     }
 
@@ -137,13 +171,31 @@ impl Target {
 
     /// Updates a table's stored copy state for an event, in the open transaction if there is one.
     pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
-        let old = self.copy_state(shape).await?;
+        self.note_named(shape.copy_name(), event).await
+    }
+
+    pub(crate) async fn note_named(&mut self, name: CopyName, event: CopyEvent) -> Result<()> {
+        let old = self.copy_state(&name.table).await?;
         let new = old.clone().after(event);
         if new == old {
             return Ok(());
         }
-        let source = shape.source.as_ref().map(|(_, table)| table.clone()).or(new.source);
-        self.replace_state(&shape.table.to_string(), &old, &CopyState { source, ..new }).await
+        let source = name.source.or(new.source);
+        self.replace_state(&name.table.to_string(), &old, &CopyState { source, ..new }).await
+    }
+
+    /// Moves a copy's state to its new name, or without one deletes the state.
+    pub(crate) async fn move_state(
+        &mut self,
+        from: &TableName,
+        to: Option<&TableName>,
+        source: Option<&str>,
+    ) -> Result<()> {
+        let (state, empty) = (self.copy_state(from).await?, CopyState::default());
+        self.replace_state(&from.to_string(), &state, &empty).await?;
+        let Some(to) = to else { return Ok(()) };
+        let source = source.map(str::to_owned).or_else(|| state.source.clone());
+        self.replace_state(&to.to_string(), &empty, &CopyState { source, ..state }).await
     }
 
     /// Keeps the running snapshots of all tables from counting as complete.
@@ -161,7 +213,13 @@ impl Target {
         if !new.needs_row() {
             return self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(drop);
         }
-        let json = literal(&json);
+        self.store_row(&name, &json).await
+    }
+
+    /// Inserts or replaces one of the rows that hold JSON. `name` is an SQL literal.
+    pub(super) async fn store_row(&mut self, name: &str, json: &str) -> Result<()> {
+        let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
+        let json = literal(json);
         let values = format!("{name}, {json}, ''");
         self.insert_once(TABLES, "target_table, source_name, source_table", &values).await?;
         self.execute(format!("UPDATE {TABLES} SET source_name = {json} WHERE {row}"))

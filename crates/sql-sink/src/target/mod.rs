@@ -3,6 +3,7 @@
 mod checkpoint;
 mod cleanup;
 mod copy_state;
+mod mappings;
 mod mysql;
 mod postgres;
 mod source_check;
@@ -12,7 +13,7 @@ use highwater_database::Address;
 
 pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 pub(crate) use self::cleanup::Cleanup;
-pub(crate) use self::copy_state::{CopyEvent, Defect, Defects, dismissal};
+pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
 use self::mysql::MySql;
 use self::postgres::Postgres;
 pub(crate) use self::source_check::{Likeness, writes_to_source};
@@ -139,6 +140,13 @@ impl Target {
         }
     }
 
+    /// Reads the definition of a table that must exist.
+    pub(crate) async fn described(&mut self, name: &TableName) -> Result<Table> {
+        self.describe(name)
+            .await?
+            .ok_or_else(|| retry(code::INTERRUPTED, format!("table {name} was dropped")))
+    }
+
     /// Fails with a retryable error if a table has gained an inheriting table since it was
     /// described. With `checks_links`, also fails if a table has gained its first foreign key or
     /// trigger.
@@ -194,7 +202,7 @@ fn not_connected(error: ConnectorError) -> ConnectorError {
     }
 }
 
-fn not_defined(error: ConnectorError, sql: &str) -> ConnectorError {
+pub(crate) fn not_defined(error: ConnectorError, sql: &str) -> ConnectorError {
     let what = format!("a definition cannot be changed: {}", error.what);
     let remedy =
         format!("fix the cause, or make the change yourself and grant the sink its use: {sql}");

@@ -10,7 +10,7 @@ use super::{Rows, foreign_key_error, login_refused, not_connected, statement_err
 use crate::error::{Result, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Column, Statement, Table, literal};
+use crate::sql::{Column, MARKER, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The SQL that sets up a session. Strict mode turns truncation into an error. Zero dates and zero
@@ -24,9 +24,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// The numbers of the errors that a value or a constraint causes. 1242 comes from the guard of an
 /// upsert, and 1644 from a trigger's `SIGNAL`.
-const BAD_VALUE: [u16; 20] = [
-    1048, 1062, 1118, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644, 1690,
-    3140, 3141, 3819, 4025,
+const BAD_VALUE: [u16; 21] = [
+    1048, 1062, 1118, 1138, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644,
+    1690, 3140, 3141, 3819, 4025,
 ];
 
 pub(super) struct MySql {
@@ -96,7 +96,23 @@ impl MySql {
         let sql = format!("SELECT IS_USED_LOCK({})", literal(owner));
         match self.connection.row(&sql).await.map_err(classified)?.number::<u64>(0) {
             0 => Ok(()),
-            id => self.query(&format!("KILL {id}")).await.map(drop),
+            id => {
+                self.query(&format!("KILL {id}")).await?;
+                // Its ALTER TABLE can still complete, and must not do so after a table was described.
+                let name = literal(owner);
+                match self
+                    .query(&format!("SELECT GET_LOCK({name}, 10), RELEASE_LOCK({name})"))
+                    .await?
+                    .concat()
+                    .first()
+                {
+                    Some(is_granted) if is_granted == "1" => Ok(()),
+                    _ => Err(retry(
+                        code::INTERRUPTED,
+                        "the previous task's session in the target has not ended yet",
+                    )),
+                }
+            }
         }
     }
 
@@ -114,7 +130,7 @@ impl MySql {
                  WHERE constraint_schema = {schema} AND table_name = {table})
                OR EXISTS (SELECT 1 FROM information_schema.referential_constraints WHERE {is_parent})
                OR EXISTS (SELECT 1 FROM information_schema.triggers
-                 WHERE event_object_schema = {schema} AND event_object_table = {table})
+                 WHERE event_object_schema = {schema} AND event_object_table = {table}), t.table_comment
              FROM information_schema.tables t LEFT JOIN information_schema.engines e ON e.engine = t.engine WHERE {own}"
         );
         let facts = self.connection.row(&facts).await.map_err(classified)?;
@@ -130,7 +146,7 @@ impl MySql {
             ));
         }
         let column = |row: Vec<String>| {
-            let [name, declared, nullable, expression] = row.try_into().ok()?;
+            let [name, declared, nullable, expression, number] = row.try_into().ok()?;
             let start = format!("  {} {declared}", Engine::MySql.quote(&name));
             let detail = created.text(1).lines().find_map(|line| line.strip_prefix(&start));
             let is_generated = !expression.is_empty();
@@ -138,6 +154,8 @@ impl MySql {
             let can_widen = !is_generated && detail.is_some_and(|detail| !detail.contains('\\'));
             let detail = detail.unwrap_or_default().trim_end_matches(',').to_owned();
             let kind = ColumnType::parse(Origin::MySql, &declared).kind;
+            let has_default =
+                is_generated || detail.contains(" DEFAULT ") || detail.contains(" AUTO_INCREMENT");
             Some(Column {
                 name,
                 kind,
@@ -147,9 +165,13 @@ impl MySql {
                 is_generated,
                 is_identity: false,
                 can_widen,
+                has_default,
+                number: number.parse().ok()?,
             })
         };
-        let sql = "SELECT column_name, column_type, is_nullable, generation_expression FROM information_schema.columns";
+        let sql =
+            "SELECT column_name, column_type, is_nullable, generation_expression, ordinal_position
+            FROM information_schema.columns";
         let columns = self.query(&format!("{sql} WHERE {own} ORDER BY ordinal_position")).await?;
         let columns = columns.into_iter().filter_map(column).collect();
         let sql = format!(
@@ -164,6 +186,7 @@ impl MySql {
         let has_primary =
             parts.first().and_then(|row| row.first()).is_some_and(|it| it == "PRIMARY");
         let primary = keys.first().filter(|_| has_primary).cloned();
+        let comment = Some(facts.text(3)).filter(|comment| comment.starts_with(MARKER));
         // A part that is an expression has no column name.
         keys.retain(|key| key.iter().all(|column| !column.is_empty()));
         Ok(Some(Table {
@@ -174,6 +197,7 @@ impl MySql {
             is_linked: facts.text(2) == "1",
             primary_key: primary.map(|columns| ("DROP PRIMARY KEY".to_owned(), columns)),
             is_inherited: false,
+            marker: Marker { scope: String::new(), table: comment.unwrap_or_default().to_owned() },
         }))
     }
 }
@@ -181,6 +205,16 @@ impl MySql {
 /// Returns a table's database and name as SQL expressions.
 fn literals(name: &TableName) -> [String; 2] {
     [name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table)]
+}
+
+/// Returns a query that yields `result` if a table exists with another comment.
+pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> String {
+    let [schema, table] = literals(name);
+    format!(
+        "SELECT {result} FROM information_schema.tables WHERE table_schema = {schema} AND table_name = {table} \
+         AND table_comment <> {}",
+        literal(comment)
+    )
 }
 
 /// Returns the condition that a foreign key refers to a table. MariaDB opens every table that it

@@ -16,7 +16,7 @@ use super::{Rows, foreign_key_error, login_refused, not_connected, statement_err
 use crate::error::{Result, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Column, Statement, Table, literal};
+use crate::sql::{Column, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The most prepared statements that a session keeps.
@@ -152,7 +152,7 @@ impl Postgres {
 
     pub(super) async fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
         let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(name)));
-        let Some([kind, persistence, linked, has_children, constraint, primary]) =
+        let Some([kind, persistence, linked, has_children, constraint, primary, scope, table]) =
             first(self.query(&TABLE.replace("{linked}", LINKED).replace("$1", &oid)).await?)
         else {
             return Ok(None);
@@ -171,7 +171,7 @@ impl Postgres {
             return Err(stop(code::TABLE, what, remedy));
         }
         let column = |row: Vec<String>| {
-            let [name, declared, detail, nullable, generated, plain, identity] =
+            let [name, declared, detail, nullable, generated, plain, identity, default, number] =
                 row.try_into().ok()?;
             let kind = ColumnType::parse(Origin::Postgres, &declared).kind;
             let [is_nullable, is_generated, can_widen, is_identity] =
@@ -185,6 +185,8 @@ impl Postgres {
                 is_generated,
                 is_identity,
                 can_widen,
+                has_default: default == "t",
+                number: number.parse().ok()?,
             })
         };
         let columns = self
@@ -205,6 +207,7 @@ impl Postgres {
             is_linked: linked == "t",
             primary_key: serde_json::from_str(&primary).ok().map(|columns| (drop, columns)),
             is_inherited: kind == "r" && has_children == "t",
+            marker: Marker { scope, table },
         }))
     }
 }
@@ -233,7 +236,8 @@ const LINKED: &str = "relhastriggers OR relhasrules OR relkind = 'p' AND true IN
     SELECT (SELECT relhastriggers FROM pg_catalog.pg_class WHERE oid = relid) FROM pg_partition_tree(c.oid))";
 
 const TABLE: &str = "SELECT relkind, relpersistence, {linked}, relhassubclass, conname,
-        (SELECT json_agg(attname) FROM pg_catalog.pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey))
+        (SELECT json_agg(attname) FROM pg_catalog.pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey)),
+        to_regclass('highwater_tables')::oid, c.oid
     FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_constraint ON conrelid = c.oid AND contype = 'p'
     WHERE c.oid = $1";
 
@@ -244,7 +248,7 @@ const COLUMNS: &str = "WITH RECURSIVE typed AS (
         UNION ALL SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_catalog.pg_type t ON t.oid = type
         WHERE typtype = 'd')
     SELECT attname, format_type(type, modifier), format_type(type, -1), NOT attnotnull, attgenerated <> '',
-        atttypid = type AND attgenerated = '', attidentity = 'a'
+        atttypid = type AND attgenerated = '', attidentity = 'a', atthasdef OR attidentity <> '', a.attnum
     FROM typed JOIN pg_catalog.pg_type t ON t.oid = type AND typtype <> 'd'
     JOIN pg_catalog.pg_attribute a ON attrelid = $1 AND a.attnum = typed.attnum ORDER BY a.attnum";
 

@@ -5,6 +5,7 @@ mod declare;
 mod fit;
 mod limit;
 mod parse;
+mod read_back;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ pub(crate) use declare::declare;
 pub(crate) use fit::{Unfit, fit, fit_items, is_number};
 pub(crate) use limit::Limit;
 pub(crate) use parse::{ColumnType, Origin};
+pub(crate) use read_back::reads_back;
 
 /// The kind of target. MariaDB counts as MySQL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

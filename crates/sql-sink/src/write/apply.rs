@@ -1,6 +1,6 @@
 //! Applies entries inside the open transaction, and finds the record that the target rejects.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
@@ -10,10 +10,13 @@ use highwater_connector::{
 };
 
 use super::Entry;
+use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
+use super::merging::name_partition;
 use super::progress::Counts;
-use super::tables::Tables;
+use super::tables::{Destination, Tables};
 use crate::error::{Result, bad_record, code, patch, unreadable};
+use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, SNAPSHOT_KEYS, SnapshotKeys, Statement};
@@ -31,6 +34,12 @@ pub(super) struct Applier {
     /// The counts of the open transaction.
     pub(super) counts: Counts,
     is_committed: bool,
+    /// The stored mapping of each source table, by its id.
+    pub(super) mappings: BTreeMap<String, Mapping>,
+    /// The id after which the next check for replaced tables begins.
+    pub(super) last_checked: String,
+    /// The statements of the current schema change that PostgreSQL has not committed.
+    pub(super) statements: Vec<String>,
 }
 
 /// The category of an entry, which determines the entries that can be applied together with it.
@@ -58,47 +67,96 @@ impl Applier {
         context: Arc<dyn SinkContext>,
         target: Target,
     ) -> Self {
-        let (tables, snapshots, counts) = Default::default();
-        Self { settings, context, target, tables, snapshots, counts, is_committed: true }
+        let (tables, snapshots, counts, mappings, last_checked, statements) = Default::default();
+        Self {
+            settings,
+            context,
+            target,
+            tables,
+            snapshots,
+            counts,
+            is_committed: true,
+            mappings,
+            last_checked,
+            statements,
+        }
     }
 
-    /// Binds each change to its table and converts its values. `is_open` is true if a transaction
-    /// has already begun. An error is stored with its entry, so that earlier entries are still
-    /// applied.
-    pub(super) async fn prepare(&mut self, batch: &mut [Entry], is_open: bool) -> Result<()> {
+    /// Binds each change to its table, up to the first one that needs a schema change, and returns
+    /// that change's index. `is_open` is true if a transaction has already begun. An error is stored
+    /// with its entry, so that earlier entries are still applied.
+    pub(super) async fn bind_all(
+        &mut self,
+        batch: &mut [Entry],
+        is_open: bool,
+    ) -> Result<Option<usize>> {
         join_key_changes(batch);
-        let mut last: Option<Arc<Binding>> = None;
-        for entry in &mut *batch {
+        let mut last: Option<(u64, Arc<Binding>)> = None;
+        for (at, entry) in batch.iter_mut().enumerate() {
             let Some(change) = &mut entry.change else { continue };
+            entry.binding = None;
             // A source that captures a target also captures the tables of that target's sink.
-            if is_own_table(&change.shape.table.table) {
+            if is_own_table(&change.shape.table.table)
+                || entry.is_evolved && change.action == Action::Alter
+            {
                 continue;
             }
-            if last.as_ref().is_none_or(|binding| binding.shape.id != change.shape.id) {
-                let session = (&*self.settings, &mut self.target);
-                last = match self.tables.bind(session, change, is_open).await {
-                    Err(error) if error.retry == Retry::Never && !is_open => {
-                        // It is never tolerated, so the remaining entries are not applied.
-                        entry.problem = Some(Box::new(untolerated(error)));
-                        break;
+            if let Some((_, binding)) = last.as_ref().filter(|(shape, _)| *shape == change.shape.id)
+            {
+                entry.binding = Some(Arc::clone(binding));
+                continue;
+            }
+            match self.bind(change, Mode::Probe, is_open).await {
+                Ok(Destination::Table(binding)) => {
+                    last = Some((change.shape.id, Arc::clone(&binding)));
+                    entry.binding = Some(binding);
+                }
+                Ok(Destination::Absent(shape)) => {
+                    if shape.source.is_none() {
+                        entry.problem =
+                            entry.problem.take().or_else(|| unplaced_tombstone(&entry.record));
                     }
-                    bound => bound?,
-                };
+                    entry.absent = Some(shape);
+                }
+                Ok(Destination::Nowhere) => entry.absent = None,
+                Ok(Destination::Due) if entry.is_evolved => return Err(not_settled(&change.shape)),
+                Ok(Destination::Due) => return Ok(Some(at)),
+                Err(error) if error.retry == Retry::Never && !is_open => {
+                    // It is never tolerated, so the remaining entries are not applied.
+                    entry.problem = Some(Box::new(untolerated(error)));
+                    break;
+                }
+                Err(error) => return Err(error),
             }
-            if let Some(binding) = last.as_ref().filter(|_| entry.problem.is_none()) {
-                entry.problem =
-                    fit(&self.settings, binding, &mut change.action).err().map(Box::new);
+        }
+        Ok(None)
+    }
+
+    /// Converts the values of bound changes to the types of their columns.
+    pub(super) fn convert(&self, batch: &mut [Entry]) {
+        for entry in batch.iter_mut().filter(|entry| entry.problem.is_none()) {
+            let Some(change) = &mut entry.change else { continue };
+            match (&entry.binding, entry.absent.take()) {
+                (Some(binding), _) => {
+                    change.shape = Arc::clone(&binding.shape);
+                    name_partition(&binding.shape, &mut change.action);
+                    entry.problem =
+                        fit(&self.settings, binding, &mut change.action).err().map(Box::new);
+                }
+                (None, Some(shape)) if change.action != Action::Alter => change.shape = shape,
+                (None, _) => entry.change = None,
             }
-            if last.is_none() && change.shape.source.is_none() {
-                entry.problem = entry.problem.take().or_else(|| unplaced_tombstone(&entry.record));
-            }
-            entry.binding.clone_from(&last);
         }
         if self.settings.write_mode == WriteMode::Mirror {
             join_whole_rows(batch);
             mark_replaced_rows(batch);
         }
-        Ok(())
+    }
+
+    /// Forgets all that depends on the names and columns of the target's tables.
+    pub(super) fn forget_descriptions(&mut self) {
+        self.tables.forget();
+        self.snapshots.clear();
     }
 
     pub(super) async fn begin(&mut self) -> Result<()> {
@@ -185,22 +243,37 @@ impl Applier {
         }
     }
 
-    /// Removes all rows of tables.
+    /// Removes all rows of source tables from their copies.
     async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
+        let mut scopes = Vec::new();
+        for binding in tables {
+            scopes.push(self.scope(binding).await?);
+        }
+        self.clear_where(tables, &scopes).await.map(drop)
+    }
+
+    /// Removes all rows of each table, or those that satisfy its condition in `scopes`. Returns the
+    /// number of removed rows.
+    pub(super) async fn clear_where(
+        &mut self,
+        tables: &[&Binding],
+        scopes: &[Option<String>],
+    ) -> Result<u64> {
         if tables.is_empty() {
-            return Ok(());
+            return Ok(0);
         }
         let names: Vec<_> = tables.iter().map(|binding| binding.rows.as_str()).collect();
         let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
         let statements: Vec<_> = self
             .settings
             .engine()
-            .clear(&names, is_soft)
+            .clear(&names, scopes, is_soft)
             .into_iter()
             .map(Statement::from)
             .collect();
-        let cleanup = Cleanup { tables, statements: &statements, empties: true };
-        self.target.clean_up(&self.settings, &cleanup).await.map(drop).map_err(untolerated)
+        let empties = scopes.iter().all(Option::is_none);
+        let cleanup = Cleanup { tables, statements: &statements, empties };
+        self.target.clean_up(&self.settings, &cleanup).await.map_err(untolerated)
     }
 
     fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
@@ -226,13 +299,10 @@ impl Applier {
     /// Applies a record that signals the beginning or end of a snapshot, or a gap.
     async fn mark(&mut self, entry: &Entry) -> Result<()> {
         let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
-        if is_own_table(&shape.table.table) {
-            return Ok(());
-        }
         let event = match action {
-            Action::SnapshotBegin => {
-                CopyEvent::SnapshotBegin { has_table: self.tables.has(&shape.table) }
-            }
+            Action::SnapshotBegin => CopyEvent::SnapshotBegin {
+                has_table: entry.binding.is_some() || self.tables.has(&shape.table),
+            },
             Action::SnapshotEnd => CopyEvent::SnapshotEnd,
             _ => {
                 self.counts.gaps += 1;
@@ -261,7 +331,9 @@ impl Applier {
                 // Without a key, the snapshot's rows would be added to the old ones.
                 return self.clear(&[binding]).await;
             };
-            let has_rows = self.target.execute(keys.record()).await.map_err(untolerated)? > 0;
+            let scope = self.scope(binding).await?;
+            let has_rows =
+                self.target.execute(keys.record(scope.as_deref())).await.map_err(untolerated)? > 0;
             self.snapshots.insert(keys.table_id, has_rows);
         }
         Ok(())
@@ -327,7 +399,7 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
 }
 
 /// Changes the code of an error that concerns no single record, so that it cannot be skipped.
-fn untolerated(error: ConnectorError) -> ConnectorError {
+pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
     ConnectorError {
         code: if error.code == code::RECORD { code::TABLE } else { error.code },
         ..error
@@ -335,12 +407,7 @@ fn untolerated(error: ConnectorError) -> ConnectorError {
 }
 
 fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<()> {
-    let (old, new) = match action {
-        Action::Insert(new) | Action::Upsert(new) => (None, Some(new)),
-        Action::Update { before, after, .. } => (before.as_mut(), Some(after)),
-        Action::Delete(old) => (Some(old), None),
-        _ => return Ok(()),
-    };
+    let (old, new) = action.rows_mut();
     for (row, is_old) in [(old, true), (new, false)] {
         let Some(row) = row else { continue };
         binding.fit(settings, row, is_old)?;

@@ -17,7 +17,7 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
         let Some(id) = &create.key_change else { continue };
         let Some(Change { shape, action, is_partial: true }) = &mut create.change else { continue };
-        let Action::Update { before, inserts, .. } = action else { continue };
+        let Action::Update { before: before @ None, inserts, .. } = action else { continue };
         match take_old_key(earlier, id, shape) {
             Some(key) => *before = Some(key),
             None => create.problem = inserts.then(|| Box::new(value_lost())),

@@ -1,11 +1,15 @@
 //! The running sink. Uses all other folders.
 //!
 //! `task` decodes records and queues them, while `writer` applies the previous batch, so both
-//! overlap. `partition` finds repeats and the ends of source transactions, and `tables` brings each
-//! table up to its records. Any failure ends the run, and the next run starts from the checkpoints.
+//! overlap. `partition` finds repeats and the ends of source transactions, and `tables` finds or
+//! creates each record's table. `evolution`, `copies` and `merging` follow a source table's ids through
+//! schema changes. Any failure ends the run, and the next run starts from the checkpoints.
 
 mod apply;
+mod copies;
+mod evolution;
 mod key_change;
+mod merging;
 mod partition;
 mod progress;
 mod rows;
@@ -19,7 +23,7 @@ use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::{ConnectorError, Hw, LogRecord, TopicPartition};
 pub(crate) use task::SqlSinkTask;
 
-use crate::record::{Action, Change};
+use crate::record::{Action, Change, Shape};
 use crate::sql::Binding;
 
 /// A record on its way to the target.
@@ -29,6 +33,8 @@ struct Entry {
     change: Option<Change>,
     /// The change's target table. The writer sets it once the table exists.
     binding: Option<Arc<Binding>>,
+    /// The change's shape under the target's names, if its table is missing.
+    absent: Option<Arc<Shape>>,
     /// The reason that the record cannot be written.
     problem: Option<Box<ConnectorError>>,
     /// Whether the target transaction may commit after this entry.
@@ -40,6 +46,8 @@ struct Entry {
     /// Whether the record is the first half of an update that the source stored as a delete and an
     /// insert.
     is_replaced: bool,
+    /// Whether the schema change that this record needs has been made.
+    is_evolved: bool,
 }
 
 impl Entry {
@@ -50,11 +58,13 @@ impl Entry {
             hw,
             change,
             binding,
+            absent: None,
             problem,
             is_boundary: false,
             key_change: None,
             follows_skip: false,
             is_replaced: false,
+            is_evolved: false,
         }
     }
 

@@ -3,10 +3,15 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use highwater_connector::Generation;
+
+use super::apply::Applier;
+use super::evolution::{Mode, Placement};
 use crate::error::{Result, code, patch, retry, stop};
+use crate::evolve::{Mapping, Planner};
 use crate::record::{Action, Change, Shape, TableName};
 use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
-use crate::sql::{Binding, Table, alterations, creation};
+use crate::sql::{Binding, Table, ValueList, alterations, creation};
 use crate::target::{CopyEvent, Defect, Likeness, Target, writes_to_source};
 use crate::types::Engine;
 
@@ -18,6 +23,7 @@ const MAX_BINDINGS: usize = 20_000;
 #[derive(Default)]
 pub(super) struct Tables {
     described: HashMap<TableName, Arc<Table>>,
+    /// The binding of each record shape, by the shape's id.
     bindings: HashMap<u64, Arc<Binding>>,
     /// Whether a transaction has committed since a table was described.
     pub(super) may_be_outdated: bool,
@@ -29,94 +35,199 @@ impl Tables {
         self.described.contains_key(name)
     }
 
-    /// Binds a change to its target table. Returns `None` if the change has no effect, because the
-    /// table is missing or empty.
+    pub(super) fn forget(&mut self) {
+        (self.described, self.bindings) = Default::default();
+    }
+}
+
+/// The target table of a record.
+pub(super) enum Destination {
+    Table(Arc<Binding>),
+    /// The record has no effect on rows, because the table of this shape is missing or empty.
+    Absent(Arc<Shape>),
+    /// The record has no effect at all.
+    Nowhere,
+    /// The table must change first.
+    Due,
+}
+
+impl Applier {
+    /// Finds the table of a change, and creates or extends it. `is_open` is true if a transaction
+    /// has written rows already.
     pub(super) async fn bind(
         &mut self,
-        (settings, target): (&Settings, &mut Target),
-        Change { shape, action, .. }: &Change,
+        change: &Change,
+        mode: Mode,
         is_open: bool,
-    ) -> Result<Option<Arc<Binding>>> {
-        if let Some(binding) = self.bindings.get(&shape.id) {
-            return Ok(Some(Arc::clone(binding)));
+    ) -> Result<Destination> {
+        if let Some(binding) = self.tables.bindings.get(&change.shape.id) {
+            return Ok(Destination::Table(Arc::clone(binding)));
         }
-        let (engine, name) = (settings.engine(), &shape.table);
-        check_names(engine, shape)?;
-        let table = match self.described.get(name) {
-            Some(table) => Some(Arc::clone(table)),
-            None => find(target, shape, is_open).await?.map(Arc::new),
+        let (engine, action) = (self.settings.engine(), &change.action);
+        if change.shape.identity.as_ref().is_none_or(|identity| !identity.is_dropped) {
+            check_names(engine, &change.shape)?;
+        }
+        let (wanted, shape, mut mapping) = match self.place(change, mode).await? {
+            Placement::Due => return Ok(Destination::Due),
+            Placement::Nowhere => return Ok(Destination::Nowhere),
+            Placement::ByName(shape) => (Arc::clone(&shape), shape, None),
+            Placement::Mapped { wanted, placed, mapping } => (wanted, placed, Some(*mapping)),
         };
-        let mut is_namesake = false;
-        if let Some(source) = shape.provenance.as_ref().filter(|_| settings.checks_source) {
-            is_namesake = target.is_namesake(name, source).await?;
-            if is_namesake && table.is_some() && !target.remembers(name).await? {
-                match target.likeness(source).await? {
-                    Likeness::Source => return Err(writes_to_source(name)),
-                    // Only a row can show that the source's table is not empty as well.
-                    Likeness::Empty if action.row().is_none() => return Ok(None),
-                    Likeness::Empty | Likeness::OtherServer => {}
+        let Some(table) = self.table_for(&shape, action, mapping.as_mut(), is_open).await? else {
+            return Ok(Destination::Absent(shape));
+        };
+        if let Some((mut mapping, identity)) = mapping.zip(wanted.identity.as_ref()) {
+            if mapping.columns.len() != table.columns.len() {
+                let (settings, collation) = (&*self.settings, self.target.collation());
+                mapping.locate(engine, &wanted, &table);
+                Planner {
+                    settings,
+                    collation,
+                    shape: &wanted,
+                    identity,
+                    table: &table,
+                    is_ddl: false,
                 }
+                .match_columns(&mut mapping);
             }
+            self.store(&mapping).await?;
         }
-        let ddl = match &table {
-            Some(table) => alterations(settings, target.collation(), shape, table),
-            None if !shape.is_complete || !creates_table(settings, action) => return Ok(None),
-            None => Some(creation(engine, target.collation(), shape)),
-        };
-        if let (None, Evolution::None, Some(ddl)) = (&table, settings.evolution, &ddl) {
-            let remedy = format!(
-                "let the sink create it: {}; or run {ddl}",
-                patch("schema.evolution=basic")
-            );
-            return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
+        self.register(&shape).await?;
+        if *action == Action::Alter {
+            return Ok(Destination::Nowhere);
         }
-        let is_new = table.is_none();
-        let table = match (table, ddl) {
-            (Some(table), None) => table,
-            (_, ddl) => {
-                // MySQL's DDL would commit the first part of the source transaction, and PostgreSQL
-                // cannot alter a table whose deferred constraints are pending.
-                let restarts = is_open && (engine == Engine::MySql || !is_new);
-                if restarts {
-                    target.execute("ROLLBACK").await?;
-                }
-                if is_new && let Some(schema) = &name.schema {
-                    target.ensure_schema(schema).await?;
-                }
-                if is_new {
-                    target.note(shape, CopyEvent::Created).await?;
-                }
-                let is_done = |table: &Table| alterations(settings, "", shape, table).is_none();
-                let table = target.define(name, &ddl.unwrap_or_default(), is_done).await?;
-                if restarts {
-                    return Err(retry(
-                        code::INTERRUPTED,
-                        format!("table {name} changed, so the transaction starts again"),
-                    ));
-                }
-                self.bindings.retain(|_, binding| binding.table.name != *name);
-                Arc::new(table)
-            }
-        };
-        self.described.insert(name.clone(), Arc::clone(&table));
-        let is_history = settings.write_mode == WriteMode::History;
-        let deletes_rows = settings.sweeps || settings.truncates && !is_history;
-        match &shape.source {
-            Some(source) if deletes_rows => target.reserve(name, source).await?,
-            // The table will not be empty at the next start.
-            Some(source) if is_namesake => target.remember(name, source).await?,
-            _ => target.note(shape, CopyEvent::Written).await?,
-        }
-        let binding = Arc::new(Binding::new(engine, shape, &table)?);
-        if shape.is_complete && settings.insert_mode != InsertMode::Insert && !is_history {
+        let settings = &self.settings;
+        let mut binding = Binding::new(engine, &shape, &table)?;
+        binding.list =
+            shape.partition().and_then(|partition| ValueList::of(&settings.connector, partition));
+        let updates =
+            settings.insert_mode != InsertMode::Insert && settings.write_mode != WriteMode::History;
+        if shape.is_complete && updates {
             binding.check_updates(engine)?;
         }
-        if self.bindings.len() >= MAX_BINDINGS {
-            self.bindings.clear();
+        if self.tables.bindings.len() >= MAX_BINDINGS {
+            self.tables.bindings.clear();
         }
-        self.bindings.insert(shape.id, Arc::clone(&binding));
-        Ok(Some(binding))
+        let binding = Arc::new(binding);
+        self.tables.bindings.insert(change.shape.id, Arc::clone(&binding));
+        Ok(Destination::Table(binding))
     }
+
+    /// Checks that an existing table is not the source table of its records. Returns false if only a
+    /// record with a row can show that.
+    pub(super) async fn may_write(&mut self, shape: &Shape, action: &Action) -> Result<bool> {
+        let (target, name) = (&mut self.target, &shape.table);
+        let Some(source) = shape.provenance.as_ref().filter(|_| self.settings.checks_source) else {
+            return Ok(true);
+        };
+        if !target.is_namesake(name, source).await? || target.remembers(name).await? {
+            return Ok(true);
+        }
+        match target.likeness(source).await? {
+            Likeness::Source => Err(writes_to_source(name)),
+            Likeness::Empty => Ok(action.row().is_some()),
+            Likeness::OtherServer => Ok(true),
+        }
+    }
+
+    /// Returns the table with a shape's name, after adding what it lacks. Returns `None` if it is
+    /// missing and the action does not create it.
+    async fn table_for(
+        &mut self,
+        shape: &Shape,
+        action: &Action,
+        mapping: Option<&mut Mapping>,
+        is_open: bool,
+    ) -> Result<Option<Arc<Table>>> {
+        let (settings, name) = (Arc::clone(&self.settings), &shape.table);
+        let (engine, collation) = (settings.engine(), self.target.collation());
+        // A mapping comes from a new description of its table.
+        let table = match self.tables.described.get(name).filter(|_| mapping.is_none()) {
+            Some(table) => Some(Arc::clone(table)),
+            None => find(&mut self.target, shape, is_open).await?.map(Arc::new),
+        };
+        let ddl = match table {
+            Some(_) if !self.may_write(shape, action).await? => return Ok(None),
+            Some(table) => match alterations(&settings, collation, shape, &table) {
+                Some(ddl) => Ddl { sql: ddl, creates: false },
+                None => {
+                    self.tables.described.insert(name.clone(), Arc::clone(&table));
+                    return Ok(Some(table));
+                }
+            },
+            None if !shape.is_complete || !creates_table(&settings, action) => return Ok(None),
+            None if settings.evolution == Evolution::None => {
+                let (allow, ddl) =
+                    (patch("schema.evolution=basic"), creation(engine, collation, shape, None));
+                let remedy = format!("let the sink create it: {allow}; or run {ddl}");
+                return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
+            }
+            None => {
+                let token = mapping.is_some().then(|| Generation::mint().to_string());
+                Ddl { sql: creation(engine, collation, shape, token.as_deref()), creates: true }
+            }
+        };
+        // MySQL's DDL would commit the first part of the source transaction, and PostgreSQL cannot
+        // alter a table whose deferred constraints are pending.
+        let restarts = is_open && (engine == Engine::MySql || !ddl.creates);
+        if restarts {
+            self.target.execute("ROLLBACK").await?;
+        }
+        if ddl.creates {
+            self.before_creation(shape, mapping).await?;
+        }
+        let is_done = |table: &Table| alterations(&settings, "", shape, table).is_none();
+        let table = Arc::new(self.target.define(name, &ddl.sql, is_done).await?);
+        if restarts {
+            return Err(retry(
+                code::INTERRUPTED,
+                format!("table {name} changed, so the transaction starts again"),
+            ));
+        }
+        self.tables.bindings.retain(|_, binding| binding.table.name != *name);
+        self.tables.described.insert(name.clone(), Arc::clone(&table));
+        Ok(Some(table))
+    }
+
+    /// Stores what a restart could not tell from a table that exists.
+    async fn before_creation(
+        &mut self,
+        shape: &Shape,
+        mapping: Option<&mut Mapping>,
+    ) -> Result<()> {
+        if let Some(schema) = &shape.table.schema {
+            self.target.ensure_schema(schema).await?;
+        }
+        if let Some(mapping) = mapping {
+            // The other partitions' rows were in the dropped table too.
+            if shape.partition().is_some() && self.target.remembers(&shape.table).await? {
+                self.note_copy(mapping, CopyEvent::Missing).await?;
+            }
+            mapping.is_created = true;
+            self.store(mapping).await?;
+        }
+        self.target.note(shape, CopyEvent::Created).await
+    }
+
+    /// Records in the target that the sink writes a table.
+    async fn register(&mut self, shape: &Shape) -> Result<()> {
+        let (target, name) = (&mut self.target, &shape.table);
+        let provenance = shape.provenance.as_ref().filter(|_| self.settings.checks_source);
+        match (&shape.source, provenance) {
+            (Some(source), _) if self.settings.deletes_rows() => target.reserve(name, source).await,
+            // The table will not be empty at the next start.
+            (Some(source), Some(origin)) if target.is_namesake(name, origin).await? => {
+                target.remember(name, source).await
+            }
+            _ => target.note(shape, CopyEvent::Written).await,
+        }
+    }
+}
+
+/// A statement that creates or extends a table.
+struct Ddl {
+    sql: String,
+    creates: bool,
 }
 
 /// Describes a table, or returns `None` if it does not exist. If the sink has written the table
@@ -126,7 +237,7 @@ async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Optio
     if let Some(table) = target.describe(name).await? {
         return Ok(Some(table));
     }
-    let state = target.copy_state(shape).await?;
+    let state = target.copy_state(&shape.copy_name().table).await?;
     if !state.is_written && !target.remembers(name).await? {
         return Ok(None);
     }
@@ -148,6 +259,7 @@ fn creates_table(settings: &Settings, action: &Action) -> bool {
     match action {
         // An empty table is created when its snapshot ends.
         Action::SnapshotEnd => settings.evolution > Evolution::None,
+        Action::Alter => settings.evolution == Evolution::Follow,
         Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => false,
         _ => true,
     }

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use highwater_connector::{SinkContext, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use super::Entry;
-use super::apply::Applier;
+use super::apply::{Applier, untolerated};
 use super::progress::Progress;
 use crate::error::{Result, code, retry};
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target};
+use crate::types::Engine;
 
 /// The maximum size of the records in one batch, and in the queue, in bytes.
 pub(super) const BATCH_BYTES: usize = 4 << 20;
@@ -41,6 +42,8 @@ pub(super) struct Writer {
     changed: BTreeSet<TopicPartition>,
     /// Whether a target transaction holds the first part of a large source transaction.
     is_open: bool,
+    /// The time of the last check for replaced tables.
+    checked: Option<Instant>,
     progress: watch::Sender<Progress>,
 }
 
@@ -60,6 +63,7 @@ impl Writer {
             checkpoints,
             changed: BTreeSet::new(),
             is_open: false,
+            checked: None,
             progress,
         }
     }
@@ -75,11 +79,16 @@ impl Writer {
 
     async fn write_all(&mut self, mut parcels: mpsc::UnboundedReceiver<Parcel>) -> Result<()> {
         let (mut pending, mut received) = (Vec::new(), 0);
+        self.check_copies().await?;
         self.report_defects().await?;
         loop {
             let count = self.next_batch(&pending);
             if count > 0 {
-                self.write(pending.drain(..count).collect()).await?;
+                let mut batch = pending.drain(..count).collect();
+                let rest = self.prepare(&mut batch).await?;
+                pending.splice(..0, rest);
+                self.write(batch).await?;
+                self.check_copies().await?;
                 self.progress.send_modify(|it| it.batches += u64::from(self.is_open));
             } else {
                 let is_waiting = self.is_open || !pending.is_empty();
@@ -114,6 +123,7 @@ impl Writer {
                 self.applier.tables.may_be_outdated = true;
                 self.applier.target.confirm(partition, checkpoint).await?;
             }
+            self.check_copies().await?;
             self.report_defects().await?;
         }
         let what = "the rest of a source transaction did not arrive within 5 minutes, so it was rolled back";
@@ -145,13 +155,57 @@ impl Writer {
     /// Reads and reports the tables that are recorded as differing from their source. Another task
     /// or an operator may have changed those records too.
     async fn report_defects(&mut self) -> Result<()> {
+        self.applier.target.has_new_defects = false;
         let defects = self.applier.target.defects().await?;
         self.progress.send_modify(|progress| progress.defects = defects);
         Ok(())
     }
 
+    /// Looks for replaced tables, at most once in [`IDLE_CHECK`].
+    async fn check_copies(&mut self) -> Result<()> {
+        if self.is_open || self.checked.is_some_and(|at| at.elapsed() < IDLE_CHECK) {
+            return Ok(());
+        }
+        self.checked = Some(Instant::now());
+        self.applier.check_copies().await?;
+        if self.applier.target.has_new_defects { self.report_defects().await } else { Ok(()) }
+    }
+
+    /// Makes a batch ready to be written, and returns the entries that must wait for it because they
+    /// begin with a schema change.
+    ///
+    /// A change runs before its source transaction if no earlier record of that transaction concerns
+    /// its table. Otherwise those records are written first, and in MySQL also committed.
+    async fn prepare(&mut self, batch: &mut Vec<Entry>) -> Result<Vec<Entry>> {
+        let mut end = batch.len();
+        while let Some(at) = self.applier.bind_all(batch, self.is_open).await? {
+            let (earlier, [entry, ..]) = batch.split_at_mut(at) else { break };
+            let Some(change) = &entry.change else { break };
+            let is_related = |other: &Entry| {
+                other.change.as_ref().is_some_and(|own| own.shape.is_related(&change.shape))
+            };
+            let boundary = earlier.iter().rposition(|other| other.is_boundary);
+            if boundary.is_some() || earlier.iter().any(is_related) {
+                end = boundary.map_or(at, |boundary| boundary + 1);
+                break;
+            }
+            if self.is_open && self.applier.settings.engine() == Engine::MySql {
+                self.commit().await?;
+                self.is_open = false;
+            }
+            // A task that has lost its partition must not alter tables.
+            if let Some(checkpoint) = self.checkpoints.get(&entry.record.from) {
+                self.applier.target.confirm(&entry.record.from, checkpoint).await?;
+            }
+            self.applier.evolve(change, self.is_open).await.map_err(untolerated)?;
+            entry.is_evolved = true;
+        }
+        let rest = batch.split_off(end);
+        self.applier.convert(batch);
+        Ok(rest)
+    }
+
     async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
-        self.applier.prepare(&mut batch, self.is_open).await?;
         let (mut attempt, mut stopped) = (1, None);
         loop {
             if !self.is_open {

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::record::Shape;
-use crate::sql::{Column, Table};
+use crate::sql::{Column, Marker, Table};
 use crate::types::{Engine, SqlType};
 
 fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
@@ -18,6 +18,8 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
         is_generated: false,
         can_widen: true,
         is_identity: false,
+        has_default: false,
+        number: 0,
     };
     let (columns, keys) = (vec![column("id"), column("n")], vec![vec!["id".to_owned()]]);
     let table = Table {
@@ -28,6 +30,7 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
         is_linked,
         primary_key: None,
         is_inherited: false,
+        marker: Marker::default(),
     };
     Binding::new(Engine::Postgres, &shape, &Arc::new(table)).unwrap()
 }

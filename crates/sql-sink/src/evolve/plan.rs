@@ -1,0 +1,340 @@
+//! Chooses the next step that brings a target table's columns closer to a description.
+
+use highwater_connector::CONNECTOR_NAME;
+
+use super::mapping::{ColumnState, MappedColumn, Mapping, SourceColumn, new_name, set_aside};
+use super::step::Step;
+use crate::error::{Result, code, patch, stop};
+use crate::record::{Identity, Membership, Shape, ShapeColumn};
+use crate::settings::{Evolution, Settings};
+use crate::sql::{Column, Table, addition, alterations, declared_type};
+use crate::types::{ColumnType, SqlType};
+
+/// The inputs of one decision. The mapping's columns must have been located in `table`.
+pub(crate) struct Planner<'a> {
+    pub(crate) settings: &'a Settings,
+    /// The clause for new text columns.
+    pub(crate) collation: &'a str,
+    pub(crate) shape: &'a Shape,
+    pub(crate) identity: &'a Identity,
+    pub(crate) table: &'a Table,
+    /// Whether the shape comes from a `ddl` record.
+    pub(crate) is_ddl: bool,
+}
+
+impl Planner<'_> {
+    /// Returns the next step, or `None` if the table is ready. Changes that need no statement, such
+    /// as those that somebody has made already, go straight into the mapping.
+    pub(crate) fn next_step(&self, mapping: &mut Mapping) -> Result<Option<Step>> {
+        if let Some(step) = self.match_columns(mapping) {
+            return Ok(Some(step));
+        }
+        if self.settings.evolution != Evolution::Follow {
+            return Ok(self.copy_values(mapping)?.or_else(|| self.relax(mapping)));
+        }
+        if let Some(step) = self.drop_key(mapping).or_else(|| self.drop_column(mapping)) {
+            return Ok(Some(step));
+        }
+        if let Some(step) = self.rename(mapping)? {
+            return Ok(Some(step));
+        }
+        let extension = |mapping: &Mapping| {
+            alterations(
+                self.settings,
+                self.collation,
+                &mapping.place(self.shape, false),
+                self.table,
+            )
+        };
+        Ok(self
+            .retype(mapping)
+            .or_else(|| extension(mapping).map(Step::Extend))
+            .or_else(|| self.relax(mapping))
+            .or_else(|| self.add_key(mapping)))
+    }
+
+    /// Returns the drop of a column that had left the records before the source could prove its drop.
+    pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
+        let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
+        for source in sources.filter(|source| source.state == ColumnState::Withheld) {
+            if self.identity.dropped.contains(&source.id) {
+                source.state = ColumnState::Obsolete;
+            }
+        }
+        self.drop_column(mapping).filter(|_| self.settings.evolution == Evolution::Follow)
+    }
+
+    fn actual(&self, name: &str) -> Option<&Column> {
+        self.table.column(self.settings.engine(), name)
+    }
+
+    /// Returns the index in the mapping of the target column with this name.
+    fn occupant(&self, name: &str) -> Option<usize> {
+        let found = self.actual(name)?;
+        self.table.columns.iter().position(|column| column.name == found.name)
+    }
+
+    fn is_primary(&self, name: &str) -> bool {
+        self.table.primary_key.as_ref().is_some_and(|(_, key)| key.iter().any(|own| own == name))
+    }
+
+    /// Returns the shape's columns that have an id and no target column, with their indexes.
+    fn unmapped(&self, mapping: &Mapping) -> Vec<(usize, &ShapeColumn)> {
+        let is_new = |column: &ShapeColumn| {
+            column.id.as_ref().is_some_and(|id| mapping.column(id).is_none())
+        };
+        self.shape.columns.iter().enumerate().filter(|(_, column)| is_new(column)).collect()
+    }
+
+    fn source_column(&self, at: usize) -> SourceColumn {
+        let ShapeColumn { id, name, .. } = &self.shape.columns[at];
+        SourceColumn {
+            id: id.clone().unwrap_or_default(),
+            name: name.clone(),
+            declared: declared_type(self.settings.engine(), self.shape, at),
+            state: ColumnState::Delivered,
+        }
+    }
+
+    /// Gives each new id the target column of its name, where that holds no other source column,
+    /// and updates the state of each column.
+    pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
+        let Identity { dropped, excluded, is_trail, .. } = self.identity;
+        let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
+        let mut step = None;
+        for (at, wanted) in self.unmapped(mapping) {
+            let Some(index) = self.occupant(&wanted.name) else { continue };
+            let (column, mut source) = (&mut mapping.columns[index], self.source_column(at));
+            match &column.holds {
+                None if column.is_legacy && !is_first && *is_trail => {
+                    step.get_or_insert(Step::Inspect { name: column.name.clone(), id: source.id });
+                    continue;
+                }
+                None => {}
+                // The source could not prove that this is the same column, so it reads the table again.
+                Some(old)
+                    if old.state == ColumnState::Delivered
+                        && self.shape.column_by_id(&old.id).is_none()
+                        && !dropped.contains(&old.id)
+                        && !excluded.contains(&old.id) =>
+                {
+                    let in_key = mapping.key.iter_mut().filter(|id| **id == old.id);
+                    in_key.for_each(|id| id.clone_from(&source.id));
+                    source.declared.clone_from(&old.declared);
+                }
+                Some(_) => continue,
+            }
+            (column.holds, column.is_legacy) = (Some(source), false);
+        }
+        if is_first {
+            mapping.key = self.shape.key_ids();
+        }
+        mapping.key.sort();
+        for (index, column) in mapping.columns.iter_mut().enumerate() {
+            let Some(source) = &mut column.holds else { continue };
+            source.state = match self.shape.column_by_id(&source.id) {
+                Some(wanted) => {
+                    let is_case_only = wanted.name != column.name && wanted.name != source.name;
+                    if self.occupant(&wanted.name) == Some(index)
+                        && !(is_case_only && self.settings.evolution == Evolution::Follow)
+                    {
+                        source.name.clone_from(&wanted.name);
+                    }
+                    ColumnState::Delivered
+                }
+                None if dropped.contains(&source.id) => ColumnState::Obsolete,
+                None if source.state == ColumnState::Delivered => ColumnState::Withheld,
+                None => source.state,
+            };
+        }
+        step
+    }
+
+    /// Drops a primary key that is the source's previous key.
+    fn drop_key(&self, mapping: &Mapping) -> Option<Step> {
+        let (_, primary) = self.table.primary_key.as_ref()?;
+        let is_key_column = |name: &String| {
+            let column = mapping.columns.iter().find(|column| column.name == *name);
+            column
+                .and_then(MappedColumn::id)
+                .is_some_and(|id| mapping.key.iter().any(|key| key == id))
+        };
+        let is_old = primary.len() == mapping.key.len() && primary.iter().all(is_key_column);
+        (is_old && self.shape.is_complete && mapping.key != self.shape.key_ids())
+            .then_some(Step::DropKey)
+    }
+
+    fn drop_column(&self, mapping: &Mapping) -> Option<Step> {
+        let is_dropped = |column: &&MappedColumn| {
+            column.id().is_some_and(|id| self.identity.dropped.iter().any(|own| own == id))
+                && column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Obsolete)
+        };
+        // MySQL cannot drop a table's only column, so the drop waits for the new columns.
+        let may_drop = self.settings.is_exact_copy() && mapping.columns.len() > 1;
+        let column = mapping.columns.iter().find(is_dropped).filter(|_| may_drop)?;
+        Some(Step::Drop { name: column.name.clone() })
+    }
+
+    /// Renames a column, or sets aside the column that has its new name or that of a new column.
+    fn rename(&self, mapping: &Mapping) -> Result<Option<Step>> {
+        let mut taken = Vec::new();
+        for (index, column) in mapping.columns.iter().enumerate() {
+            let Some(to) = new_name(column, self.shape) else { continue };
+            match self.occupant(to).filter(|occupant| *occupant != index) {
+                Some(occupant) => taken.push(occupant),
+                None => {
+                    return Ok(Some(Step::Rename { from: column.name.clone(), to: to.to_owned() }));
+                }
+            }
+        }
+        taken.extend(self.unmapped(mapping).iter().filter_map(|(_, new)| self.occupant(&new.name)));
+        let Some(MappedColumn { name, holds, .. }) = taken.first().map(|at| &mapping.columns[*at])
+        else {
+            return Ok(None);
+        };
+        let Some(source) = holds else {
+            let step = Step::Rename { from: name.clone(), to: set_aside(name, "") };
+            let what = format!(
+                "the source has renamed a column to {name}, but table {} has a column of its own with that name",
+                self.table.name
+            );
+            let remedy = format!("drop that column, or rename it: {}", step.sql(self));
+            return Err(stop(code::TABLE, what, remedy));
+        };
+        Ok(Some(Step::Rename { from: name.clone(), to: set_aside(&source.name, &source.id) }))
+    }
+
+    fn retype(&self, mapping: &mut Mapping) -> Option<Step> {
+        let engine = self.settings.engine();
+        for (at, wanted) in self.shape.columns.iter().enumerate() {
+            let is_own = |column: &&mut MappedColumn| {
+                wanted.id.is_some() && column.id() == wanted.id.as_deref()
+            };
+            let Some(MappedColumn { name, holds: Some(source), .. }) =
+                mapping.columns.iter_mut().find(is_own)
+            else {
+                continue;
+            };
+            let (declared, column) = (declared_type(engine, self.shape, at), self.actual(name)?);
+            if source.declared == declared {
+                continue;
+            }
+            // The sink would replace an enum or the like by text, so the target's own type stays.
+            let is_custom = wanted.column_type.kind == SqlType::Other
+                && wanted.column_type.native.is_none()
+                && column.kind == SqlType::Other
+                && ColumnType::parse(engine.into(), &column.declared).native.is_none();
+            let differs = column.declared != declared || column.checks_json();
+            if differs && !column.is_generated && !is_custom {
+                return Some(Step::Retype { name: name.clone(), declared });
+            }
+            source.declared = declared;
+        }
+        None
+    }
+
+    /// Removes NOT NULL from a column that records lack, or that has left the key.
+    fn relax(&self, mapping: &Mapping) -> Option<Step> {
+        let key = self.shape.key_ids();
+        let blocks = |mapped: &&MappedColumn| {
+            let (Some(source), Some(column)) = (&mapped.holds, self.actual(&mapped.name)) else {
+                return false;
+            };
+            let has_left_key = self.settings.evolution == Evolution::Follow
+                && mapping.key.contains(&source.id)
+                && !key.contains(&source.id);
+            (has_left_key || source.state != ColumnState::Delivered)
+                && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
+        };
+        let column = mapping.columns.iter().find(blocks)?;
+        (self.settings.evolution > Evolution::None)
+            .then(|| Step::Relax { name: column.name.clone() })
+    }
+
+    fn add_key(&self, mapping: &mut Mapping) -> Option<Step> {
+        let key = self.shape.key_ids();
+        if mapping.key == key || !self.shape.is_complete {
+            return None;
+        }
+        let placed = mapping.place(self.shape, false);
+        let names: Vec<_> = placed.key.iter().map(|at| placed.columns[*at].name.clone()).collect();
+        // The partitions of one table can have different keys. Their rows must not take turns at
+        // adding and dropping the table's key.
+        let may_add = self
+            .identity
+            .partition
+            .as_ref()
+            .is_none_or(|partition| self.is_ddl && partition.membership != Membership::Column);
+        if self.table.primary_key.is_none() && !names.is_empty() {
+            if may_add {
+                return Some(Step::AddKey { names });
+            }
+            mapping.key.clear();
+            return None;
+        }
+        mapping.key = key;
+        None
+    }
+
+    /// Keeps values right without renaming or dropping anything: a renamed column's values are
+    /// copied to its new name, and a reused name loses its old values. Other changes stop the task.
+    fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
+        let is_obsolete = |column: &MappedColumn| {
+            self.settings.is_exact_copy()
+                && column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Obsolete)
+        };
+        // An update would fire the table's triggers.
+        let may_update = |name: &str| !self.table.is_linked && !self.is_primary(name);
+        let mut refused = None;
+        for column in &mapping.columns {
+            let Some(to) = new_name(column, self.shape) else { continue };
+            let (from, occupant) =
+                (column.name.clone(), self.occupant(to).map(|at| &mapping.columns[at]));
+            let at = self.shape.columns.iter().position(|own| own.name == to).unwrap_or_default();
+            let may_copy = may_update(&from) && may_update(to) && !self.shape.key.contains(&at);
+            let declared = column.holds.as_ref().map(|source| &source.declared);
+            match occupant {
+                None if may_copy && self.settings.evolution > Evolution::None => {
+                    let (engine, table) = (self.settings.engine(), self.table);
+                    return Ok(Some(Step::Extend(addition(
+                        engine,
+                        self.collation,
+                        self.shape,
+                        at,
+                        table,
+                    ))));
+                }
+                Some(other)
+                    if may_copy
+                        && declared == Some(&self.source_column(at).declared)
+                        && (other.holds.is_none()
+                            || is_obsolete(other) && other.declared == column.declared) =>
+                {
+                    return Ok(Some(Step::Copy { from, to: other.name.clone() }));
+                }
+                _ => refused = Some(format!("has renamed column {from} to {to}")),
+            }
+        }
+        for (_, new) in self.unmapped(mapping) {
+            let Some(other) = self.occupant(&new.name).map(|at| &mapping.columns[at]) else {
+                continue;
+            };
+            let is_nullable = self.actual(&other.name).is_some_and(|column| column.is_nullable);
+            if is_obsolete(other) && may_update(&other.name) && is_nullable {
+                return Ok(Some(Step::Clear { name: other.name.clone() }));
+            }
+            refused.get_or_insert_with(|| {
+                format!("has given the name {} to another column", new.name)
+            });
+        }
+        let Some(change) = refused else { return Ok(None) };
+        let what =
+            format!("the source {change}, so table {} would have wrong values", self.table.name);
+        let remedy = format!(
+            "let the sink apply the change: {}; or make it in the target, then run highwater connector restart \
+             {CONNECTOR_NAME}",
+            patch("schema.evolution=follow")
+        );
+        Err(stop(code::TABLE, what, remedy))
+    }
+}

@@ -1,0 +1,197 @@
+//! Writes the SQL condition that selects one source partition's rows in the copy of its
+//! partitioned table.
+
+use highwater_connector::Limit;
+
+use super::{Mapping, Member};
+use crate::record::{Bound, Level, Membership, SOURCE_PARTITION};
+use crate::sql::{Column, Table, ValueList, literal, typed_literal};
+use crate::types::{Engine, SqlType, Unfit, fit};
+
+/// The copy of a partitioned table, and the partitions that have rows in it.
+pub(crate) struct Scopes<'a> {
+    pub(crate) engine: Engine,
+    pub(crate) connector: &'a str,
+    pub(crate) root: &'a Mapping,
+    pub(crate) table: &'a Table,
+    pub(crate) members: Vec<&'a Member>,
+}
+
+impl Scopes<'_> {
+    /// Returns the condition for a partition's rows, on the table aliased `t`. Returns `None` if
+    /// they cannot be told from the others.
+    ///
+    /// The source can report that a partition was dropped after the first rows of the partition
+    /// that has taken its bounds. Those rows are left out.
+    pub(crate) fn rows_of(&self, member: &Member) -> Option<String> {
+        let mut condition = self.claim(member)?;
+        let is_later = |other: &&&Member| other.sequence > member.sequence;
+        for later in self.rivals(member).iter().filter(is_later) {
+            condition += &format!(" AND ({}) IS NOT TRUE", self.claim(later)?);
+        }
+        Some(condition)
+    }
+
+    /// Returns the condition for the rows that earlier partitions have left within the bounds of a
+    /// new one, or `None` if there can be none.
+    pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
+        let rivals = self.rivals(member);
+        let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();
+        let claim = self.claim(member).filter(|_| !earlier.is_empty())?;
+        Some(format!("{claim} AND ({})", earlier.join(" OR ")))
+    }
+
+    /// Returns the other partitions whose bounds may overlap those of `member`.
+    fn rivals(&self, member: &Member) -> Vec<&Member> {
+        let has_bounds = |member: &Member| member.partition.membership == Membership::Bounds;
+        let is_rival = |other: &&Member| {
+            let is_disjoint =
+                |level: &Level| other.partition.levels.iter().any(|own| are_disjoint(level, own));
+            other.partition.id != member.partition.id
+                && has_bounds(other)
+                && !member.partition.levels.iter().any(is_disjoint)
+        };
+        self.members.iter().copied().filter(is_rival).filter(|_| has_bounds(member)).collect()
+    }
+
+    fn claim(&self, member: &Member) -> Option<String> {
+        let partition = &member.partition;
+        match partition.membership {
+            Membership::Column => Some(format!(
+                "t.{} = {}",
+                self.engine.quote(SOURCE_PARTITION),
+                literal(&partition.id)
+            )),
+            Membership::Listed if self.root.has_own_rows => None,
+            Membership::Listed => {
+                let list = ValueList::of(self.connector, partition)?;
+                let names =
+                    self.columns(&list.columns)?.into_iter().map(|column| self.name(column));
+                Some(list.contains(self.engine, &names.collect::<Vec<_>>()))
+            }
+            Membership::Bounds => {
+                let levels = partition.levels.iter().map(|level| self.level(level));
+                Some(levels.collect::<Option<Vec<_>>>()?.join(" AND "))
+            }
+        }
+    }
+
+    fn columns(&self, ids: &[String]) -> Option<Vec<&Column>> {
+        ids.iter().map(|id| self.table.column(self.engine, &self.root.column(id)?.name)).collect()
+    }
+
+    fn level(&self, level: &Level) -> Option<String> {
+        let columns = self.columns(&level.columns)?;
+        match &level.bound {
+            Bound::Range { from, to } => {
+                let present =
+                    columns.iter().map(|column| format!("{} IS NOT NULL", self.name(column)));
+                let ends =
+                    [self.compared(&columns, from, true)?, self.compared(&columns, to, false)?];
+                Some(format!("({})", present.chain(ends).collect::<Vec<_>>().join(" AND ")))
+            }
+            Bound::List(values) => {
+                let column = columns.first()?;
+                // A value that the column cannot hold is in no row.
+                let equal = |value: &Option<String>| match value {
+                    None => Some(format!("{} IS NULL", self.name(column))),
+                    Some(text) => {
+                        Some(format!("{} = {}", self.exact(column), self.value(column, text).ok()?))
+                    }
+                };
+                let terms = values.iter().filter_map(equal).chain(["FALSE".to_owned()]);
+                Some(format!("({})", terms.collect::<Vec<_>>().join(" OR ")))
+            }
+            Bound::Default if !self.root.has_own_rows => {
+                let mut terms = vec!["FALSE".to_owned()];
+                for member in &self.members {
+                    let sibling =
+                        member.partition.levels.iter().find(|other| other.parent == level.parent);
+                    match sibling.filter(|sibling| sibling.bound != Bound::Default) {
+                        Some(Level { bound: Bound::Opaque, .. }) => terms.push(self.claim(member)?),
+                        Some(sibling) => terms.push(self.level(sibling)?),
+                        None => {}
+                    }
+                }
+                terms.sort();
+                terms.dedup();
+                Some(format!("(({}) IS NOT TRUE)", terms.join(" OR ")))
+            }
+            Bound::Default | Bound::Opaque => None,
+        }
+    }
+
+    /// Returns the condition that a row's key is at least `limits`, or without `is_lower` that it
+    /// is below them. Keys are compared column by column.
+    fn compared(&self, columns: &[&Column], limits: &[Limit], is_lower: bool) -> Option<String> {
+        let constant = |holds: bool| Some(if holds { "TRUE" } else { "FALSE" }.to_owned());
+        let ([column, columns @ ..], [limit, limits @ ..]) = (columns, limits) else {
+            return constant(is_lower);
+        };
+        let value = match limit {
+            Limit::Min => return constant(is_lower),
+            Limit::Max => return constant(!is_lower),
+            Limit::Value(text) => match self.value(column, text) {
+                Ok(value) => value,
+                // MySQL stores no infinite values.
+                Err(_) if text.to_lowercase().ends_with("infinity") => {
+                    return constant(text.starts_with('-') == is_lower);
+                }
+                Err(_) => return None,
+            },
+        };
+        let (name, operator) = (self.name(column), if is_lower { '>' } else { '<' });
+        let rest = self.compared(columns, limits, is_lower)?;
+        Some(format!("({name} {operator} {value} OR {name} = {value} AND {rest})"))
+    }
+
+    fn name(&self, column: &Column) -> String {
+        format!("t.{}", self.engine.quote(&column.name))
+    }
+
+    /// Returns the column in a form that no collation makes equal to another value.
+    fn exact(&self, column: &Column) -> String {
+        match (self.engine, column.kind) {
+            (Engine::MySql, SqlType::Text(_)) => {
+                format!("CAST(CONVERT({} USING utf8mb4) AS BINARY)", self.name(column))
+            }
+            _ => self.name(column),
+        }
+    }
+
+    fn value(&self, column: &Column, text: &str) -> Result<String, Unfit> {
+        let is_boolean = column.kind.is_numeric() && matches!(text, "t" | "f" | "true" | "false");
+        let (mut text, source) = match is_boolean {
+            true => (text.starts_with('t').to_string(), SqlType::Boolean),
+            false => (text.to_owned(), column.kind),
+        };
+        fit(&mut text, (source, column.kind), self.engine, false)?;
+        Ok(typed_literal(self.engine, column, &text))
+    }
+}
+
+/// Returns true if two partitions of one table certainly share no row. It only spares the target
+/// conditions, so it may miss a case.
+fn are_disjoint(a: &Level, b: &Level) -> bool {
+    // Dates and times of one column have one format, in which their text sorts like their values.
+    let is_at_most = |end: &[Limit], start: &[Limit]| match (end, start) {
+        _ if end == start => true,
+        ([Limit::Value(end), ..], [Limit::Value(start), ..]) => {
+            match (end.parse::<f64>(), start.parse::<f64>()) {
+                (Ok(end), Ok(start)) => end < start,
+                _ => end.len() == start.len() && !end.ends_with("BC") && end < start,
+            }
+        }
+        _ => false,
+    };
+    a.parent == b.parent
+        && match (&a.bound, &b.bound) {
+            (Bound::Range { from, to }, Bound::Range { from: other_from, to: other_to }) => {
+                is_at_most(to, other_from) || is_at_most(other_to, from)
+            }
+            (Bound::List(values), Bound::List(others)) => {
+                values.iter().all(|value| !others.contains(value))
+            }
+            (own, other) => (*own == Bound::Default) != (*other == Bound::Default),
+        }
+}

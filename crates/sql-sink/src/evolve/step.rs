@@ -1,0 +1,168 @@
+//! The steps of a schema change: their statements, and their effect on the mapping.
+
+use super::mapping::{ColumnState, Mapping};
+use super::plan::Planner;
+use crate::sql::Column;
+use crate::types::{ColumnType, Engine, SqlType};
+
+/// One statement on a target table. Names are those of the target's columns.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    Rename {
+        from: String,
+        to: String,
+    },
+    Drop {
+        name: String,
+    },
+    Retype {
+        name: String,
+        declared: String,
+    },
+    /// Removes NOT NULL.
+    Relax {
+        name: String,
+    },
+    DropKey,
+    AddKey {
+        names: Vec<String>,
+    },
+    /// Adds or widens columns with this statement.
+    Extend(String),
+    /// Copies a column's values, in a table whose names must stay.
+    Copy {
+        from: String,
+        to: String,
+    },
+    /// Sets a column to NULL in every row.
+    Clear {
+        name: String,
+    },
+    /// Looks for values in a column that is about to hold the source column `id`.
+    Inspect {
+        name: String,
+        id: String,
+    },
+}
+
+impl Step {
+    pub(crate) fn sql(&self, planner: &Planner<'_>) -> String {
+        let (engine, table) = (planner.settings.engine(), planner.table);
+        let (quoted, rows) = (engine.qualified(&table.name), table.rows(engine));
+        let quote = |name: &String| engine.quote(name);
+        let clause = match self {
+            Self::Extend(sql) => return sql.clone(),
+            Self::Copy { from, to } => {
+                return format!("UPDATE {rows} SET {} = {}", quote(to), quote(from));
+            }
+            Self::Clear { name } => return format!("UPDATE {rows} SET {} = NULL", quote(name)),
+            Self::Inspect { name, .. } => {
+                return format!("SELECT 1 FROM {rows} WHERE {} IS NOT NULL LIMIT 1", quote(name));
+            }
+            Self::Rename { from, to } => format!("RENAME COLUMN {} TO {}", quote(from), quote(to)),
+            Self::Drop { name } => format!("DROP COLUMN {}", quote(name)),
+            Self::DropKey => table.primary_key.clone().unwrap_or_default().0,
+            Self::AddKey { names } => {
+                format!(
+                    "ADD PRIMARY KEY ({})",
+                    names.iter().map(quote).collect::<Vec<_>>().join(", ")
+                )
+            }
+            Self::Relax { name } => table
+                .column(engine, name)
+                .map(|column| column.nullable_clause(engine))
+                .unwrap_or_default(),
+            Self::Retype { name, declared } => {
+                let column = table.column(engine, name);
+                column.map(|column| retyping(planner, column, declared)).unwrap_or_default()
+            }
+        };
+        format!("ALTER TABLE {quoted} {clause}")
+    }
+
+    /// Records in the mapping that the step has run.
+    pub(crate) fn record(&self, mapping: &mut Mapping) {
+        let columns = &mut mapping.columns;
+        let (Self::Rename { from: name, .. }
+        | Self::Copy { from: name, .. }
+        | Self::Drop { name }
+        | Self::Retype { name, .. }
+        | Self::Clear { name }
+        | Self::Inspect { name, .. }) = self
+        else {
+            return;
+        };
+        let Some(column) = columns.iter_mut().find(|column| column.name == *name) else { return };
+        if let Self::Drop { .. } = self {
+            mapping.unfilled.retain(|id| Some(id.as_str()) != column.id());
+        }
+        match (self, &mut column.holds) {
+            (Self::Rename { to, .. }, _) => column.name.clone_from(to),
+            (Self::Retype { declared, .. }, Some(source)) => source.declared.clone_from(declared),
+            (Self::Copy { to, .. }, Some(source)) => {
+                let moved = source.clone();
+                (source.id, source.state) = (format!("~{name}"), ColumnState::Obsolete);
+                if let Some(target) = columns.iter_mut().find(|column| column.name == *to) {
+                    (target.holds, target.is_legacy) = (Some(moved), false);
+                }
+            }
+            _ => (column.holds, column.is_legacy) = (None, false),
+        }
+    }
+
+    /// Returns the statements that make a rejected type change without keeping the column's values.
+    /// Returns `None` for any other step, and if the column needs a value in every row.
+    pub(crate) fn without_values(&self, planner: &Planner<'_>) -> Option<Vec<String>> {
+        let Self::Retype { name, declared } = self else { return None };
+        let (engine, table) = (planner.settings.engine(), planner.table);
+        table.column(engine, name).filter(|column| column.is_nullable)?;
+        match engine {
+            Engine::Postgres => Some(vec![format!(
+                "ALTER TABLE {} ALTER COLUMN {} TYPE {declared} USING NULL",
+                engine.qualified(&table.name),
+                engine.quote(name)
+            )]),
+            // An update would fire the table's triggers.
+            Engine::MySql if table.is_linked => None,
+            Engine::MySql => {
+                Some(vec![Self::Clear { name: name.clone() }.sql(planner), self.sql(planner)])
+            }
+        }
+    }
+}
+
+/// Returns the clause of ALTER TABLE that converts a column to another type.
+fn retyping(planner: &Planner<'_>, column: &Column, declared: &str) -> String {
+    let engine = planner.settings.engine();
+    let (name, kind) =
+        (engine.quote(&column.name), ColumnType::parse(engine.into(), declared).kind);
+    let is_same_family = column.kind != SqlType::Other && column.kind.union(kind).is_some();
+    let is_text = matches!(kind, SqlType::Text(_));
+    match engine {
+        // Without USING, PostgreSQL can often avoid a rewrite. A cast to varchar(n) would truncate.
+        Engine::Postgres
+            if is_text
+                || is_same_family
+                    && kind != SqlType::Boolean
+                    && column.kind != SqlType::Boolean =>
+        {
+            format!("ALTER COLUMN {name} TYPE {declared}")
+        }
+        Engine::Postgres => {
+            // Every type has a cast to and from text, but only integer has one to and from boolean.
+            let has_boolean = kind == SqlType::Boolean || column.kind == SqlType::Boolean;
+            let has_integer =
+                [kind, column.kind].iter().any(|kind| matches!(kind, SqlType::Integer(_)));
+            let through = if has_boolean && has_integer { "integer" } else { "text" };
+            format!("ALTER COLUMN {name} TYPE {declared} USING {name}::{through}::{declared}")
+        }
+        Engine::MySql if is_same_family && column.can_widen && !column.checks_json() => {
+            format!("MODIFY COLUMN {name} {declared}{}", column.detail)
+        }
+        Engine::MySql => {
+            let collation = if is_text { planner.collation } else { "" };
+            let null = if column.is_nullable { "NULL" } else { "NOT NULL" };
+            format!("MODIFY COLUMN {name} {declared}{collation} {null}")
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Runs the planner against a model of a target table.
+
+use std::sync::Arc;
+
+use highwater_connector::Limit;
+use proptest::prelude::*;
+
+use super::*;
+use crate::error::Result;
+use crate::record::{Bound, Identity, Level, Membership, Partition, Shape};
+use crate::settings::Settings;
+use crate::sql::{Column, Marker, Table, declared_type};
+use crate::types::{ColumnType, Engine};
+
+/// A target table. Each column's `detail` stands for its values: the id of the source column that
+/// filled it.
+struct Model {
+    settings: Settings,
+    table: Table,
+    mapping: Mapping,
+    next_number: u32,
+}
+
+impl Model {
+    fn new(engine: &str, evolution: &str, columns: &str) -> Self {
+        let values = [
+            ("connection.url", format!("{engine}://u@h/d")),
+            ("schema.evolution", evolution.to_owned()),
+        ];
+        let values = values.map(|(key, value)| (key.to_owned(), value)).into();
+        let settings =
+            Settings::new(&crate::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap();
+        let shape = Shape::described(&settings, columns, Identity::default());
+        let key: Vec<_> = shape.key.iter().map(|at| shape.columns[*at].name.clone()).collect();
+        let table = Table {
+            name: shape.table.clone(),
+            columns: Vec::new(),
+            keys: Vec::new(),
+            unique_count: 0,
+            is_linked: false,
+            primary_key: (!key.is_empty()).then(|| ("DROP PRIMARY KEY".to_owned(), key)),
+            is_inherited: false,
+            marker: Marker { scope: String::new(), table: "1".to_owned() },
+        };
+        let mut model =
+            Self { mapping: Mapping::new("t", &shape), settings, table, next_number: 1 };
+        model.extend(&shape);
+        model.apply(columns, &[]).unwrap();
+        model
+    }
+
+    fn extend(&mut self, shape: &Shape) {
+        let engine = self.settings.engine();
+        for (at, wanted) in shape.columns.iter().enumerate() {
+            if self.table.column(engine, &wanted.name).is_none() {
+                let declared = declared_type(engine, shape, at);
+                self.next_number += 1;
+                self.table.columns.push(Column {
+                    name: wanted.name.clone(),
+                    kind: ColumnType::parse(engine.into(), &declared).kind,
+                    declared,
+                    detail: wanted.id.clone().unwrap(),
+                    is_nullable: !shape.key.contains(&at),
+                    is_generated: false,
+                    is_identity: false,
+                    can_widen: false,
+                    has_default: false,
+                    number: self.next_number,
+                });
+            }
+        }
+        self.renumber();
+    }
+
+    fn renumber(&mut self) {
+        if self.settings.engine() == Engine::MySql {
+            (1..).zip(&mut self.table.columns).for_each(|(number, column)| column.number = number);
+        }
+    }
+
+    fn column(&mut self, name: &str) -> &mut Column {
+        self.table.columns.iter_mut().find(|column| column.name == name).unwrap()
+    }
+
+    fn execute(&mut self, step: &Step, shape: &Shape) {
+        match step {
+            Step::Rename { from, to } => {
+                assert!(self.table.columns.iter().all(|column| column.name != *to), "{step:?}");
+                self.column(from).name.clone_from(to);
+                let key = self.table.primary_key.iter_mut().flat_map(|(_, key)| key);
+                key.filter(|name| *name == from).for_each(|name| name.clone_from(to));
+            }
+            Step::Drop { name } => self.table.columns.retain(|column| column.name != *name),
+            Step::Retype { name, declared } => self.column(name).declared.clone_from(declared),
+            Step::Relax { name } => self.column(name).is_nullable = true,
+            Step::DropKey => self.table.primary_key = None,
+            Step::AddKey { names } => self.table.primary_key = Some((String::new(), names.clone())),
+            Step::Extend(_) => self.extend(shape),
+            Step::Copy { from, to } => self.column(to).detail = self.column(from).detail.clone(),
+            Step::Clear { name } => self.column(name).detail.clear(),
+            Step::Inspect { .. } => {}
+        }
+        self.renumber();
+    }
+
+    fn shape(&self, columns: &str, dropped: &[String]) -> Arc<Shape> {
+        let identity =
+            Identity { dropped: dropped.to_vec(), is_trail: true, ..Identity::default() };
+        Shape::described(&self.settings, columns, identity)
+    }
+
+    /// Runs the steps to a shape. A step for which `crashes` holds is not recorded in the mapping.
+    fn run(&mut self, shape: &Shape, mut crashes: impl FnMut() -> bool) -> Result<Vec<Step>> {
+        let mut steps = Vec::new();
+        loop {
+            assert_eq!(self.mapping.locate(self.settings.engine(), shape, &self.table), [""; 0]);
+            let (settings, identity) = (&self.settings, shape.identity.as_ref().unwrap());
+            let planner = Planner {
+                settings,
+                collation: "",
+                shape,
+                identity,
+                table: &self.table,
+                is_ddl: true,
+            };
+            let Some(step) = planner.next_step(&mut self.mapping)? else { return Ok(steps) };
+            self.execute(&step, shape);
+            if !crashes() {
+                step.record(&mut self.mapping);
+            }
+            steps.push(step);
+            assert!(steps.len() < 100, "{steps:?}");
+        }
+    }
+
+    fn apply(&mut self, columns: &str, dropped: &[&str]) -> Result<Vec<Step>> {
+        let dropped: Vec<_> = dropped.iter().map(|id| (*id).to_owned()).collect();
+        self.run(&self.shape(columns, &dropped), || false)
+    }
+
+    /// Returns `NAME=VALUES` for each column, sorted.
+    fn contents(&self) -> String {
+        let mut all: Vec<_> =
+            self.table.columns.iter().map(|own| format!("{}={}", own.name, own.detail)).collect();
+        all.sort();
+        all.join(" ")
+    }
+}
+
+const TABLE: &str = "*1 id integer, 2 a text, 3 b text";
+const ENGINES: [&str; 2] = ["postgres", "mysql"];
+
+#[test]
+fn a_swap_that_somebody_has_made_is_accepted() {
+    for engine in ENGINES {
+        let mut model = Model::new(engine, "none", TABLE);
+        (model.table.columns[1].name, model.table.columns[2].name) =
+            ("b".to_owned(), "a".to_owned());
+        assert_eq!(model.apply("*1 id integer, 2 b text, 3 a text", &[]).unwrap(), []);
+        assert_eq!(model.mapping.column("2").unwrap().name, "b");
+    }
+}
+
+#[test]
+fn older_records_follow_a_column_that_was_renamed_ahead() {
+    for engine in ENGINES {
+        let mut model = Model::new(engine, "follow", TABLE);
+        model.column("a").name = "c".to_owned();
+        assert_eq!(model.apply(TABLE, &[]).unwrap(), []);
+        assert_eq!(model.mapping.place(&model.shape(TABLE, &[]), false).columns[1].name, "c");
+        assert_eq!(model.apply("*1 id integer, 2 c text, 3 b text", &[]).unwrap(), []);
+    }
+}
+
+#[test]
+fn only_a_proved_drop_removes_a_column() {
+    let mut model = Model::new("postgres", "follow", TABLE);
+    model.column("a").is_nullable = false;
+    assert_eq!(
+        model.apply("*1 id integer, 3 b text", &[]).unwrap(),
+        [Step::Relax { name: "a".to_owned() }]
+    );
+    model.apply("*1 id integer, 3 b text, 4 a text", &[]).unwrap();
+    assert_eq!(model.contents(), format!("a=4 {}=2 b=3 id=1", set_aside("a", "2")));
+    model.apply("*1 id integer, 3 b text, 4 a text", &["2"]).unwrap();
+    assert_eq!(model.contents(), "a=4 b=3 id=1");
+}
+
+#[test]
+fn an_unproven_column_keeps_the_column_of_its_name() {
+    let mut model = Model::new("mysql", "follow", TABLE);
+    let retype = Step::Retype { name: "a".to_owned(), declared: "date".to_owned() };
+    assert_eq!(model.apply("*4 id integer, 5 a date, 6 b text", &[]).unwrap(), [retype]);
+}
+
+#[test]
+fn a_key_is_dropped_before_its_columns_change() {
+    let mut model = Model::new("mysql", "follow", TABLE);
+    let steps = model.apply("1 id integer, *2 a text, 3 b text", &[]).unwrap();
+    let retype = Step::Retype { name: "a".to_owned(), declared: "varchar(768)".to_owned() };
+    let (relax, key) =
+        (Step::Relax { name: "id".to_owned() }, Step::AddKey { names: vec!["a".to_owned()] });
+    assert_eq!(steps, [Step::DropKey, retype, relax, key]);
+}
+
+#[test]
+fn basic_keeps_names_and_moves_values_or_stops() {
+    let mut model = Model::new("postgres", "basic", TABLE);
+    model.apply("*1 id integer, 3 a text", &["2"]).unwrap();
+    assert_eq!(model.contents(), "a=3 b=3 id=1");
+    model.apply("*1 id integer, 3 a text, 4 b text", &["2"]).unwrap();
+    assert_eq!(model.contents(), "a=3 b= id=1");
+    assert!(model.apply("*1 id integer, 3 b text, 4 a text", &["2"]).is_err());
+    assert!(model.apply("*1 key integer, 3 a text, 4 b text", &["2"]).is_err());
+    assert!(
+        Model::new("mysql", "none", TABLE).apply("*1 id integer, 2 c text, 3 b text", &[]).is_err()
+    );
+}
+
+fn member(sequence: u64, bound: Bound) -> Member {
+    let levels = vec![Level { parent: "t".to_owned(), columns: vec!["1".to_owned()], bound }];
+    let (name, source, membership) = (Default::default(), None, Membership::Bounds);
+    let partition = Partition {
+        id: sequence.to_string(),
+        root: "t".to_owned(),
+        name,
+        source,
+        levels,
+        membership,
+    };
+    Member { partition, sequence }
+}
+
+#[test]
+fn a_partition_leaves_the_rows_of_its_successor() {
+    let model = Model::new("mysql", "follow", TABLE);
+    let below =
+        |end: &str| Bound::Range { from: vec![Limit::Min], to: vec![Limit::Value(end.to_owned())] };
+    let rest = Bound::Range { from: vec![Limit::Value("10".to_owned())], to: vec![Limit::Max] };
+    let [old, other, new] = [member(1, below("10")), member(2, rest), member(3, below("5"))];
+    let (root, table) = (&model.mapping, &model.table);
+    let scopes = Scopes {
+        engine: Engine::MySql,
+        connector: "",
+        root,
+        table,
+        members: vec![&old, &other, &new],
+    };
+    let [ten, five] = [10, 5].map(|end| {
+        format!("(t.`id` IS NOT NULL AND TRUE AND (t.`id` < {end} OR t.`id` = {end} AND FALSE))")
+    });
+    assert_eq!(scopes.rows_of(&old), Some(format!("{ten} AND ({five}) IS NOT TRUE")));
+    assert_eq!(scopes.superseded_by(&new), Some(format!("{five} AND ({ten})")));
+    assert_eq!(scopes.superseded_by(&other), None);
+}
+
+proptest! {
+    #![proptest_config(highwater_testkit::config(300))]
+
+    /// Each version assigns the names `a` to `d` to old and new columns in any way.
+    #[test]
+    fn any_change_survives_a_crash_after_any_step(
+        engine in prop::sample::select(&ENGINES[..]),
+        versions in prop::collection::vec(
+            (Just(vec!["a", "b", "c", "d"]).prop_shuffle(), prop::collection::vec(any::<bool>(), 4), 0..3_usize),
+            1..6,
+        ),
+        crashes in prop::collection::vec(any::<bool>(), 40),
+    ) {
+        let (mut model, mut crashes) = (Model::new(engine, "follow", TABLE), crashes.into_iter());
+        let (mut ids, mut dropped, mut next_id) = (vec![2, 3], Vec::new(), 4);
+        for (names, keeps, added) in versions {
+            let mut keeps = keeps.into_iter();
+            dropped.extend(ids.extract_if(.., |_| keeps.next() == Some(false)).map(|id| id.to_string()));
+            ids.extend((next_id..).take(added.min(4 - ids.len())));
+            next_id += added;
+            let columns = ids.iter().zip(&names).map(|(id, name)| format!(", {id} {name} text"));
+            let shape = model.shape(&format!("*1 id integer{}", columns.collect::<String>()), &dropped);
+            model.run(&shape, || crashes.next() == Some(true)).unwrap();
+            let mut expected: Vec<_> = ids.iter().zip(&names).map(|(id, name)| format!("{name}={id} ")).collect();
+            expected.sort();
+            prop_assert_eq!(model.contents(), expected.concat() + "id=1");
+        }
+    }
+}

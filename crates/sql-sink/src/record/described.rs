@@ -1,0 +1,166 @@
+//! Builds the shapes of a table from its description in a schema topic or a `ddl` record.
+
+use std::sync::Arc;
+
+use highwater_cdc::schema::SchemaChange;
+use highwater_connector::TableDescription;
+
+use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
+use super::naming::SourceNames;
+use super::shape::Fields;
+use super::{Provenance, Shape};
+use crate::error::Result;
+use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
+use crate::types::{ColumnType, Engine, Origin, SqlType};
+
+/// The key field of an Oracle table that has no key.
+const ROW_ID: &str = "ROWID";
+
+/// The facts of a record that its table's description lacks.
+#[derive(Clone)]
+pub(super) struct Described<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) topic: &'a str,
+    pub(super) source: SourceNames,
+    pub(super) provenance: Option<Provenance>,
+    pub(super) generation: String,
+    pub(super) is_trail: bool,
+    /// Whether the record's key is Oracle's ROWID.
+    pub(super) has_row_id: bool,
+    pub(super) has_rows: bool,
+}
+
+impl Described<'_> {
+    /// Returns the shape of a record whose table has no description.
+    pub(super) fn bare_shape(&self) -> Result<Arc<Shape>> {
+        let (source, provenance) = (self.source.clone(), self.provenance.clone());
+        Shape::new(self.settings, self.topic, Fields { source, provenance, ..Fields::default() })
+    }
+
+    pub(super) fn shape(&self, description: &TableDescription) -> Result<Arc<Shape>> {
+        Shape::new(self.settings, self.topic, self.fields(description)?)
+    }
+
+    /// Returns the shape to which a `ddl` record leads.
+    pub(super) fn changed_shape(&self, change: &SchemaChange) -> Result<Arc<Shape>> {
+        let mut fields = self.of_table(&change.table).fields(&change.description())?;
+        if let Some(identity) = &mut fields.identity {
+            identity.add_change(change);
+            identity.before = description_before(change)
+                .and_then(|before| self.of_table(&before.table).shape(&before).ok());
+            let root = identity.root.take();
+            identity.root = root.map(|root| {
+                root.modified(|root| {
+                    root.identity
+                        .iter_mut()
+                        .for_each(|own| own.excluded.clone_from(&identity.excluded));
+                })
+            });
+        }
+        Shape::new(self.settings, self.topic, fields)
+    }
+
+    /// Returns these facts for another table of the same source, given by its qualified name.
+    fn of_table(&self, qualified: &str) -> Self {
+        Self { source: self.source.with_table(qualified), ..self.clone() }
+    }
+
+    fn fields(&self, description: &TableDescription) -> Result<Fields> {
+        let Self { settings, source, provenance, generation, is_trail, .. } = self;
+        let origin = source.connector.as_deref().and_then(Origin::of_connector);
+        let (source, provenance) = (source.clone(), provenance.clone());
+        let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
+        for column in &description.columns {
+            let column_type = column_type(origin, &column.source_type, &column.json_type);
+            fields.columns.push((column.name.clone(), column_type));
+            fields.ids.extend(column.id.clone().map(|id| (column.name.clone(), id)));
+            if column.key || settings.key_mode == KeyMode::RecordValue {
+                fields.key.push(column.name.clone());
+            }
+        }
+        if self.has_row_id && fields.key.is_empty() {
+            fields.columns.push((ROW_ID.to_owned(), SqlType::Text(Some(255)).into()));
+            fields.key.push(ROW_ID.to_owned());
+        }
+        // A record without rows does not show whether Oracle's rows are keyed by ROWID.
+        fields.is_complete =
+            self.has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
+        // A history table has the columns of every version, so its names cannot be wrong.
+        if settings.write_mode != WriteMode::History || settings.evolution == Evolution::Follow {
+            fields.identity = Identity::of(description, generation, *is_trail);
+        }
+        let root = self.root(description, &fields)?;
+        fields.identity.iter_mut().for_each(|identity| identity.root.clone_from(&root));
+        Ok(fields)
+    }
+
+    /// Returns the shape under which a partition's rows are written to its partitioned table.
+    fn root(&self, description: &TableDescription, fields: &Fields) -> Result<Option<Arc<Shape>>> {
+        let parents = &description.identity.parents;
+        let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {
+            return Ok(None);
+        };
+        let Some(root_id) = root.id.clone().filter(|_| self.is_trail) else { return Ok(None) };
+        let own = Shape::new(self.settings, self.topic, fields.clone())?;
+        let column = |name: &str| {
+            let column = &own.columns[own.fields.iter().position(|field| field == name)?];
+            Some((column.id.clone()?, column.column_type.kind))
+        };
+        let levels: Vec<_> = parents.iter().map(|parent| Level::of(parent, column)).collect();
+        let key = own.key_ids();
+        // Otherwise two partitions can have rows with the same key.
+        let has_unique_key = !key.is_empty()
+            && levels.iter().all(|level| {
+                !level.columns.is_empty() && level.columns.iter().all(|id| key.contains(id))
+            });
+        // MySQL computes a list's entries from the stored rows, which it finds by their key.
+        let is_listable = key.is_empty()
+            && self.settings.engine() == Engine::Postgres
+            && levels.iter().all(|level| !level.columns.is_empty());
+        let membership = match levels.iter().all(|level| level.bound != Bound::Opaque) {
+            true if has_unique_key || key.is_empty() => Membership::Bounds,
+            false if has_unique_key || is_listable => Membership::Listed,
+            _ => Membership::Column,
+        };
+        let partition = Partition {
+            id: identity.table_id.clone(),
+            root: root_id.clone(),
+            name: own.table.clone(),
+            source: own.source.as_ref().map(|(_, table)| table.clone()),
+            levels,
+            membership,
+        };
+        let identity = Identity {
+            table_id: root_id,
+            is_dropped: false,
+            partition: Some(partition),
+            ..identity.clone()
+        };
+        let source = self.source.with_table(&root.table);
+        let provenance = fields.provenance.clone().map(|mut provenance| {
+            provenance.table.schema.clone_from(&source.schema);
+            provenance.table.table = source.table.clone().unwrap_or_default();
+            provenance
+        });
+        let fields = Fields { source, provenance, identity: Some(identity), ..fields.clone() };
+        let shape = Shape::new(self.settings, self.topic, fields)?;
+        Ok(Some(match membership {
+            Membership::Column => shape.modified(Shape::add_partition_column),
+            Membership::Bounds | Membership::Listed => shape,
+        }))
+    }
+}
+
+fn column_type(origin: Option<Origin>, source_type: &str, json_type: &str) -> ColumnType {
+    let parsed = origin.map_or(SqlType::Other.into(), |it| ColumnType::parse(it, source_type));
+    match (parsed.kind, json_type) {
+        // A domain, whose base type the description does not name.
+        (SqlType::Other, "boolean") => SqlType::Boolean.into(),
+        (SqlType::Other, "number") => SqlType::Decimal(None).into(),
+        // MySQL's time can be negative or longer than a day.
+        (SqlType::Time(digits), _) if origin == Some(Origin::MySql) => {
+            ColumnType { kind: SqlType::Interval(digits), ..parsed }
+        }
+        _ => parsed,
+    }
+}

@@ -1,0 +1,220 @@
+//! The ids of a source table and its columns (rule R9), and its place in a partitioned table.
+
+use std::sync::Arc;
+
+use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
+use highwater_connector::{Bounds, Column, Limit, Parent, TableDescription, TableIdentity};
+use serde::{Deserialize, Serialize};
+
+use super::{Shape, TableName};
+use crate::types::SqlType;
+
+/// The column that names a row's partition, in a table whose other columns cannot show it.
+pub(crate) const SOURCE_PARTITION: &str = "__source_partition";
+
+/// The facts by which the sink follows a source table through schema changes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Identity {
+    pub(crate) table_id: String,
+    /// The number that orders the descriptions of this table id.
+    pub(crate) revision: u32,
+    /// The source's generation. A source can choose other ids in a new generation.
+    pub(crate) generation: String,
+    /// Whether the topic is a trail, in which `ddl` records precede the rows that they affect.
+    pub(crate) is_trail: bool,
+    /// The ids of the columns that the source has proved dropped.
+    pub(crate) dropped: Vec<String>,
+    /// The ids of the columns that a rule of the source hides.
+    pub(crate) excluded: Vec<String>,
+    pub(crate) is_dropped: bool,
+    /// The id of the table that had this table's name, if a `ddl` record says so.
+    pub(crate) replaces: Option<String>,
+    /// The table as it was before a `ddl` record. A sink that has not met the table's ids yet
+    /// matches them to its copy by these names.
+    pub(crate) before: Option<Arc<Shape>>,
+    /// Set in the `ddl` record of a partition whose rows arrive under the name of its partitioned
+    /// table. It has the parents that the partition has left, if any.
+    pub(crate) former_parents: Option<Vec<Parent>>,
+    /// For a partition, the same columns under the name and id of the partitioned table.
+    pub(crate) root: Option<Arc<Shape>>,
+    /// In such a root shape, the partition that the records come from.
+    pub(crate) partition: Option<Partition>,
+}
+
+impl Identity {
+    /// Reads a description's identity. Returns `None` if the description has no ids.
+    pub(super) fn of(
+        description: &TableDescription,
+        generation: &str,
+        is_trail: bool,
+    ) -> Option<Self> {
+        let TableIdentity { id, revision, dropped_columns, hidden, is_dropped, .. } =
+            &description.identity;
+        Some(Self {
+            table_id: id.clone()?,
+            revision: *revision,
+            generation: generation.to_owned(),
+            is_trail,
+            dropped: dropped_columns.clone(),
+            excluded: hidden.iter().filter_map(|column| column.id.clone()).collect(),
+            is_dropped: *is_dropped,
+            ..Self::default()
+        })
+    }
+
+    /// Adds the facts that only a `ddl` record has.
+    pub(super) fn add_change(&mut self, change: &SchemaChange) {
+        let is_detached =
+            |action: &SchemaAction| matches!(action, SchemaAction::PartitionDetached { .. });
+        let is_partition = !change.parents.is_empty() || change.actions.iter().any(is_detached);
+        if is_partition && change.columns.is_empty() {
+            self.former_parents =
+                Some(if self.is_dropped { change.parents.clone() } else { Vec::new() });
+        }
+        for action in &change.actions {
+            match action {
+                SchemaAction::PartitionDetached { parents } if change.columns.is_empty() => {
+                    self.former_parents = Some(parents.clone());
+                }
+                SchemaAction::TableReplaced { id } => self.replaces.clone_from(id),
+                SchemaAction::ColumnRemoved { id, reason: RemovalReason::Excluded, .. } => {
+                    self.excluded.extend(id.clone());
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// A source partition whose rows are stored in the copy of its partitioned table.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Partition {
+    pub(crate) id: String,
+    /// The id of the outermost partitioned table.
+    pub(crate) root: String,
+    /// The name that a copy of the partition alone would have. Warnings use it.
+    pub(crate) name: TableName,
+    /// The partition's full name in the source.
+    pub(crate) source: Option<String>,
+    /// The partition's bounds in each partitioned table that contains it.
+    pub(crate) levels: Vec<Level>,
+    pub(crate) membership: Membership,
+}
+
+impl Partition {
+    /// Returns true if both have the same bounds in the same partitioned tables.
+    pub(crate) fn has_place_of(&self, other: &Self) -> bool {
+        let is_same =
+            |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
+        self.levels.len() == other.levels.len()
+            && self.levels.iter().zip(&other.levels).all(is_same)
+    }
+}
+
+/// The way in which the target tells a partition's rows from those of the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Membership {
+    Bounds,
+    /// The sink lists the partition's values of the partition key in a table of its own.
+    Listed,
+    /// Each row has the partition's id in [`SOURCE_PARTITION`].
+    Column,
+}
+
+/// The rows of one partitioned table that belong to one of its partitions.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Level {
+    /// The id of the partitioned table.
+    pub(crate) parent: String,
+    /// The ids of the partition key's columns. Empty if they are unknown.
+    pub(crate) columns: Vec<String>,
+    pub(crate) bound: Bound,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Bound {
+    Range {
+        from: Vec<Limit>,
+        to: Vec<Limit>,
+    },
+    List(Vec<Option<String>>),
+    /// The rows that no other partition takes.
+    Default,
+    /// The target cannot evaluate the bound: a hash, an expression, or an order that depends on a
+    /// collation or on a type of the source's own.
+    Opaque,
+}
+
+impl Level {
+    /// Reads a partition's bounds. `column` returns the id and type of a delivered column.
+    pub(crate) fn of(parent: &Parent, column: impl Fn(&str) -> Option<(String, SqlType)>) -> Self {
+        let names = parent.bounds.as_ref().map_or(&[][..], Bounds::columns);
+        let found: Option<Vec<_>> = names.iter().map(|name| column(name)).collect();
+        let (columns, kinds): (Vec<_>, Vec<_>) = found.unwrap_or_default().into_iter().unzip();
+        let are_all = |is: fn(&SqlType) -> bool| !kinds.is_empty() && kinds.iter().all(is);
+        let bound = match &parent.bounds {
+            Some(Bounds::Range { from, to, .. }) if are_all(has_same_order) => {
+                Bound::Range { from: from.clone(), to: to.clone() }
+            }
+            Some(Bounds::List { values, .. })
+                if are_all(|kind| has_same_order(kind) || matches!(kind, SqlType::Text(_))) =>
+            {
+                Bound::List(values.clone())
+            }
+            Some(Bounds::Default { .. }) if !columns.is_empty() => Bound::Default,
+            _ => Bound::Opaque,
+        };
+        Self { parent: parent.id.clone().unwrap_or_else(|| parent.table.clone()), columns, bound }
+    }
+}
+
+/// Returns true if every target orders the values of a type as the source does.
+const fn has_same_order(kind: &SqlType) -> bool {
+    use SqlType as T;
+    kind.is_numeric()
+        || matches!(
+            kind,
+            T::Boolean | T::Date | T::Time(_) | T::Timestamp(_) | T::ZonedTimestamp(_)
+        )
+}
+
+/// Returns the description that preceded a change, or `None` for a new table. The type of a column
+/// that the change removed is left empty.
+pub(super) fn description_before(change: &SchemaChange) -> Option<TableDescription> {
+    let mut before = change.description();
+    before.identity.dropped_columns.clear();
+    before.identity.is_dropped = false;
+    for action in change.actions.iter().rev() {
+        let columns = &mut before.columns;
+        match action {
+            SchemaAction::TableCreated => return None,
+            SchemaAction::TableRenamed { from } => before.table.clone_from(from),
+            SchemaAction::PartitionAttached => before.identity.parents.clear(),
+            SchemaAction::PartitionDetached { parents } => {
+                before.identity.parents.clone_from(parents)
+            }
+            SchemaAction::ColumnAdded { name, .. } => columns.retain(|column| column.name != *name),
+            SchemaAction::ColumnRetyped { name, from, .. } => {
+                let retyped = columns.iter_mut().filter(|column| column.name == *name);
+                retyped.for_each(|column| column.source_type.clone_from(from));
+            }
+            SchemaAction::ColumnRenamed { id, from, .. } => {
+                let renamed = columns.iter_mut().filter(|column| column.id == *id);
+                renamed.for_each(|column| column.name.clone_from(from));
+            }
+            SchemaAction::ColumnDropped { id, name }
+            | SchemaAction::ColumnRemoved { id, name, .. } => {
+                columns.push(Column { id: id.clone(), name: name.clone(), ..Column::default() });
+            }
+            _ => {}
+        }
+    }
+    for action in &change.actions {
+        if let SchemaAction::KeyChanged { from, .. } = action {
+            before.columns.iter_mut().for_each(|column| column.key = from.contains(&column.name));
+        }
+    }
+    Some(before)
+}

@@ -1,0 +1,82 @@
+//! Lists which partition has each value of a partition key, where the target cannot compute that.
+//!
+//! The lists share the table of the snapshot keys. Their `connector_id` names the partition.
+
+use super::snapshot::{id, row_hash};
+use super::{SNAPSHOT_KEYS, Step};
+use crate::record::{Membership, Partition};
+use crate::types::Engine;
+
+/// One partition's entries in the list of its partitioned table.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueList {
+    list_id: i64,
+    partition_id: i64,
+    /// The ids of the columns whose values are listed.
+    pub(crate) columns: Vec<String>,
+}
+
+impl ValueList {
+    pub(crate) fn of(connector: &str, partition: &Partition) -> Option<Self> {
+        let mut columns: Vec<_> =
+            partition.levels.iter().flat_map(|level| level.columns.clone()).collect();
+        columns.sort();
+        columns.dedup();
+        (partition.membership == Membership::Listed).then(|| Self {
+            list_id: id(&format!("{connector}\0{}\0{}", partition.root, columns.join("\0"))),
+            partition_id: id(&format!("{connector}\0{}", partition.id)),
+            columns,
+        })
+    }
+
+    /// Returns the condition that the partition has these values, which are SQL expressions.
+    pub(crate) fn contains(&self, engine: Engine, values: &[String]) -> String {
+        let (list_id, hash) = (self.list_id, row_hash(engine, values));
+        format!(
+            "(SELECT l.connector_id FROM {SNAPSHOT_KEYS} l WHERE l.table_id = {list_id} AND l.key_hash = {hash}) = {}",
+            self.partition_id
+        )
+    }
+
+    pub(crate) fn discard(&self) -> String {
+        format!(
+            "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {} AND connector_id = {}",
+            self.list_id, self.partition_id
+        )
+    }
+
+    /// Returns the indexes of the listed columns, if the rows of a step have them all.
+    pub(super) fn indexes(&self, step: &Step<'_>) -> Option<Vec<usize>> {
+        let columns = &step.binding.shape.columns;
+        let index = |id: &String| {
+            step.columns.iter().copied().find(|at| columns[*at].id.as_ref() == Some(id))
+        };
+        self.columns.iter().map(index).collect()
+    }
+
+    /// Returns the text before and after the FROM clause of the statement that lists `values`.
+    pub(super) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
+        let Self { list_id, partition_id, .. } = self;
+        let hash = row_hash(engine, values);
+        let otherwise = match engine {
+            Engine::Postgres => format!(
+                " ON CONFLICT (table_id, key_hash) DO UPDATE SET connector_id = {partition_id} \
+                 WHERE {SNAPSHOT_KEYS}.connector_id <> {partition_id}"
+            ),
+            Engine::MySql => {
+                format!(" ON DUPLICATE KEY UPDATE {SNAPSHOT_KEYS}.connector_id = {partition_id}")
+            }
+        };
+        [
+            format!(
+                "INSERT INTO {SNAPSHOT_KEYS} SELECT DISTINCT {partition_id}, {list_id}, {hash} FROM "
+            ),
+            otherwise,
+        ]
+    }
+
+    /// Returns the condition that an entry, aliased `k`, lists `values`.
+    pub(super) fn joined(&self, engine: Engine, values: &[String]) -> String {
+        format!("k.table_id = {} AND k.key_hash = {}", self.list_id, row_hash(engine, values))
+    }
+}

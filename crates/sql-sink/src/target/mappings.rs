@@ -1,0 +1,145 @@
+//! Stores each [`Mapping`] as JSON in extra rows of `highwater_tables`.
+//!
+//! The rows' names begin with a dot, which no table's name does. Release 0.2.0 ignores them, and an
+//! upgrade needs no privilege to create or alter a table.
+
+use sha2::{Digest as _, Sha256};
+
+use super::Target;
+use super::checkpoint::TABLES;
+use crate::error::{Result, code, stop};
+use crate::evolve::Mapping;
+use crate::record::TableName;
+use crate::sql::{Marker, SnapshotKeys, literal};
+use crate::types::Engine;
+
+/// The most bytes of JSON in one row. MySQL's `text` holds 65,535.
+const PART_BYTES: usize = 60_000;
+
+/// Returns the beginning of the names of a mapping's rows. The part's number follows.
+fn prefix(id: &str) -> String {
+    format!(".{}.", base16ct::lower::encode_string(&Sha256::digest(id)[..16]))
+}
+
+impl Target {
+    /// Reads the mapping of one source table, or without an id those of all tables.
+    pub(crate) async fn mappings(&mut self, id: Option<&str>) -> Result<Vec<Mapping>> {
+        let (connector, start) = (literal(&self.connector), id.map_or(".".to_owned(), prefix));
+        let sql = format!(
+            "SELECT target_table, source_name FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{start}%'"
+        );
+        let rows = self.query(&sql).await?.into_iter().filter_map(|row| row.try_into().ok());
+        let mut parts: Vec<[String; 2]> = rows.collect();
+        parts.sort();
+        let start =
+            |name: &str| name.rsplit_once('.').map_or(String::new(), |(start, _)| start.to_owned());
+        let parse = |parts: &[[String; 2]]| {
+            let json: String = parts.iter().map(|[_, json]| json.as_str()).collect();
+            serde_json::from_str(&json).map_err(|_| {
+                let rows = literal(&format!("{}.%", start(&parts[0][0])));
+                let remedy = format!(
+                    "let the sink match that table by name: DELETE FROM {TABLES} WHERE connector = {connector} AND \
+                     target_table LIKE {rows}"
+                );
+                stop(code::TABLE, format!("the ids of a table in {TABLES} are not readable"), remedy)
+            })
+        };
+        parts.chunk_by(|[a, _], [b, _]| start(a) == start(b)).map(parse).collect()
+    }
+
+    /// Stores a mapping, in the open transaction if there is one.
+    pub(crate) async fn store_mapping(&mut self, mapping: &Mapping) -> Result<()> {
+        let (json, start) =
+            (serde_json::to_string(mapping).unwrap_or_default(), prefix(&mapping.id));
+        let (own, mut rest) = (format!("connector = {}", literal(&self.connector)), json.as_str());
+        let mut names = Vec::new();
+        while !rest.is_empty() {
+            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
+            let name = format!("'{start}{:03}'", names.len());
+            self.store_row(&name, part).await?;
+            names.push(name);
+            rest = tail;
+        }
+        let others =
+            format!("target_table LIKE '{start}%' AND target_table NOT IN ({})", names.join(", "));
+        self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {others}")).await.map(drop)
+    }
+
+    /// Forgets the dropped tables, so that their records are applied again after an offset reset.
+    pub(super) async fn forget_dropped_tables(&mut self) -> Result<()> {
+        let connector = literal(&self.connector);
+        let dropped = "target_table LIKE '.%' AND source_name LIKE '%\"is_dropped\":true%'";
+        self.execute(format!("DELETE FROM {TABLES} WHERE connector = {connector} AND {dropped}"))
+            .await
+            .map(drop)
+    }
+
+    /// Moves the sink's records of a table to its new name. `source` is its source table's new name.
+    pub(crate) async fn move_records(
+        &mut self,
+        from: &TableName,
+        to: &TableName,
+        source: Option<&str>,
+    ) -> Result<()> {
+        if from != to {
+            self.forget_table(to).await?;
+            self.execute(SnapshotKeys::renaming(self.engine(), &self.connector, from, to)).await?;
+        }
+        let [old, new, connector] =
+            [&from.to_string(), &to.to_string(), &self.connector].map(|text| literal(text));
+        let source_table = source.map_or("source_table".to_owned(), literal);
+        self.execute(format!(
+            "UPDATE {TABLES} SET target_table = {new}, source_table = {source_table} \
+             WHERE target_table = {old} AND connector = {connector}"
+        ))
+        .await?;
+        self.move_state(from, Some(to), source).await
+    }
+
+    /// Deletes the sink's records of a table, apart from its mapping.
+    pub(crate) async fn forget_table(&mut self, table: &TableName) -> Result<()> {
+        let [name, connector] = [&table.to_string(), &self.connector].map(|text| literal(text));
+        self.execute(format!(
+            "DELETE FROM {TABLES} WHERE target_table = {name} AND connector = {connector}"
+        ))
+        .await?;
+        self.execute(SnapshotKeys::discard_named(&self.connector, &self.engine().qualified(table)))
+            .await?;
+        self.move_state(table, None, None).await
+    }
+
+    /// Returns the present name of the table with this marker. MySQL is not searched, because
+    /// `CREATE TABLE ... LIKE` copies its markers.
+    pub(crate) async fn find_marker(&mut self, marker: &Marker) -> Result<Option<TableName>> {
+        if self.engine() == Engine::MySql {
+            return Ok(None);
+        }
+        let sql = format!(
+            "SELECT nspname, relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace \
+             WHERE c.oid = {}::oid AND to_regclass('{TABLES}')::oid::text = {}",
+            literal(&marker.table),
+            literal(&marker.scope)
+        );
+        let name = <[String; 2]>::try_from(self.query(&sql).await?.concat()).ok();
+        Ok(name.map(|[schema, table]| TableName { schema: Some(schema), table }))
+    }
+
+    /// Returns the indexes of the tables whose name belongs to a table with another marker.
+    pub(crate) async fn replaced(
+        &mut self,
+        tables: &[(&TableName, &Marker)],
+    ) -> Result<Vec<usize>> {
+        let engine = self.engine();
+        let query = |(at, (name, marker)): (usize, &(&TableName, &Marker))| match engine {
+            Engine::Postgres => format!(
+                "SELECT {at} WHERE to_regclass({})::oid::text <> {} AND to_regclass('{TABLES}')::oid::text = {}",
+                literal(&engine.qualified(name)),
+                literal(&marker.table),
+                literal(&marker.scope)
+            ),
+            Engine::MySql => super::mysql::other_comment(name, &marker.table, at),
+        };
+        let sql = tables.iter().enumerate().map(query).collect::<Vec<_>>().join(" UNION ALL ");
+        Ok(self.query(&sql).await?.concat().iter().filter_map(|at| at.parse().ok()).collect())
+    }
+}

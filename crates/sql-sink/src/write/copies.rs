@@ -1,0 +1,354 @@
+//! Finds, renames and drops the copies of source tables.
+//!
+//! A copy whose name another table takes is set aside, because a later record may rename it, as in
+//! a swap. Only a table that the sink created is ever dropped.
+
+use std::sync::Arc;
+
+use highwater_connector::{ConnectorError, Retry};
+
+use super::apply::Applier;
+use super::evolution::{Mode, Subject};
+use crate::error::{Result, code, stop};
+use crate::evolve::{Mapping, Planner, set_aside};
+use crate::record::{Action, Shape, TableName};
+use crate::sql::Table;
+use crate::target::CopyEvent;
+
+/// The most tables that one call of [`Applier::check_copies`] looks at.
+const CHECKED_AT_ONCE: usize = 100;
+
+impl Applier {
+    /// Returns a source table's mapping. It is read again, because another task may write the same
+    /// table.
+    pub(super) async fn mapping(&mut self, id: &str) -> Result<Option<Mapping>> {
+        let wanted = Some(id).filter(|_| !self.mappings.is_empty());
+        let stored = self.target.mappings(wanted).await?;
+        self.mappings.extend(stored.into_iter().map(|mapping| (mapping.id.clone(), mapping)));
+        Ok(self.mappings.get(id).cloned())
+    }
+
+    /// Returns the other source table whose copy has this name, or had it until its drop.
+    fn occupant(&self, name: &TableName, own_id: &str) -> Option<Mapping> {
+        let is_there =
+            |other: &&Mapping| other.table == *name && other.id != own_id && other.member.is_none();
+        self.mappings.values().filter(is_there).min_by_key(|other| other.is_dropped).cloned()
+    }
+
+    /// Matches a table's ids to an existing copy by the names that they had before a change.
+    pub(super) async fn adopt(
+        &mut self,
+        id: &str,
+        before: &Arc<Shape>,
+        stored: Option<Mapping>,
+    ) -> Result<Option<Mapping>> {
+        let mut mapping = stored.clone().unwrap_or_else(|| Mapping::new(id, before));
+        let is_taken = self.occupant(&mapping.table, id).is_some_and(|other| !other.is_dropped);
+        let table = if is_taken { None } else { self.target.describe(&mapping.table).await? };
+        let (Some(table), Some(identity)) = (table, &before.identity) else { return Ok(stored) };
+        if !self.may_write(before, &Action::Alter).await? {
+            return Ok(stored);
+        }
+        mapping.locate(self.settings.engine(), before, &table);
+        let (settings, collation) = (&*self.settings, self.target.collation());
+        Planner { settings, collation, shape: before, identity, table: &table, is_ddl: false }
+            .match_columns(&mut mapping);
+        mapping.generation.clone_from(&identity.generation);
+        self.store(&mapping).await?;
+        Ok(Some(mapping))
+    }
+
+    /// Describes a mapping's table, and corrects the mapping if somebody has renamed or replaced it.
+    pub(super) async fn find_copy(
+        &mut self,
+        subject: Subject<'_>,
+        mapping: &mut Mapping,
+    ) -> Result<Option<Table>> {
+        let found = self.target.describe(&mapping.table).await?;
+        if found.as_ref().is_some_and(|table| mapping.recognizes(table) != Some(false)) {
+            return Ok(found);
+        }
+        let is_another_copy =
+            |table: &Table| self.mappings.values().any(|it| it.recognizes(table) == Some(true));
+        let is_replaced = found.as_ref().is_some_and(|table| !is_another_copy(table));
+        if self.follows_tables(subject.identity) && self.mappings.contains_key(&mapping.id) {
+            let mut names = vec![subject.shape.table.clone(), mapping.aside_name()];
+            if let Some(marker) = mapping.marker.as_ref().filter(|_| !is_replaced) {
+                names.extend(self.target.find_marker(marker).await?);
+            }
+            for name in names {
+                let Some(table) = self.target.describe(&name).await? else { continue };
+                // Without a marker, a free name is the only evidence.
+                let is_free = || found.is_none() && self.occupant(&name, &mapping.id).is_none();
+                if mapping.recognizes(&table).unwrap_or_else(is_free) {
+                    self.record_move(mapping, name, None).await?;
+                    return Ok(Some(table));
+                }
+            }
+        }
+        if found.is_some() && !subject.identity.is_dropped {
+            return self.report_replacement(mapping).await.map(|()| found);
+        }
+        Ok(None)
+    }
+
+    /// Records that a copy was dropped, and another table created under its name.
+    async fn report_replacement(&mut self, mapping: &mut Mapping) -> Result<()> {
+        (mapping.marker, mapping.is_created, mapping.columns) = (None, false, Vec::new());
+        // A mapping without a generation has only taken over the table, and has written nothing.
+        if !mapping.generation.is_empty() {
+            self.note_copy(mapping, CopyEvent::Missing).await?;
+            self.note_copy(mapping, CopyEvent::Created).await?;
+        }
+        self.store(mapping).await
+    }
+
+    /// Looks for copies that somebody has replaced, which no write would reveal. Each call checks
+    /// the next group of tables.
+    pub(super) async fn check_copies(&mut self) -> Result<()> {
+        if self.mappings.is_empty() {
+            self.mapping("").await?;
+        }
+        let is_marked = |own: &&Mapping| {
+            !own.is_dropped && own.marker.as_ref().is_some_and(|marker| !marker.table.is_empty())
+        };
+        let later =
+            self.mappings.values().filter(|own| own.id > self.last_checked).filter(is_marked);
+        let group: Vec<_> = later.take(CHECKED_AT_ONCE).collect();
+        let last = group.get(CHECKED_AT_ONCE - 1);
+        self.last_checked = last.map(|own| own.id.clone()).unwrap_or_default();
+        let tables: Vec<_> =
+            group.iter().filter_map(|own| Some((&own.table, own.marker.as_ref()?))).collect();
+        let replaced =
+            if tables.is_empty() { Vec::new() } else { self.target.replaced(&tables).await? };
+        let suspects: Vec<_> =
+            replaced.into_iter().filter_map(|at| Some(group.get(at)?.id.clone())).collect();
+        for id in suspects {
+            self.forget_descriptions();
+            let Some(mut mapping) = self.mapping(&id).await? else { continue };
+            let (Some(table), Some(marker)) =
+                (self.target.describe(&mapping.table).await?, &mapping.marker)
+            else {
+                continue;
+            };
+            // If somebody has renamed a copy, the source's next record shows whether that was a migration.
+            let is_copy =
+                self.mappings.values().any(|other| other.recognizes(&table) == Some(true));
+            if !is_copy && self.target.find_marker(marker).await?.is_none() {
+                self.report_replacement(&mut mapping).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn record_move(
+        &mut self,
+        mapping: &mut Mapping,
+        to: TableName,
+        source: Option<&str>,
+    ) -> Result<()> {
+        // After a swap by hand, the records under the new name are those of the other table.
+        if let Some(mut other) = self.occupant(&to, &mapping.id) {
+            other.table = other.aside_name();
+            self.target.move_records(&to, &other.table, None).await?;
+            self.store(&other).await?;
+        }
+        self.target.move_records(&mapping.table, &to, source).await?;
+        mapping.table = to;
+        self.store(mapping).await
+    }
+
+    /// Renames a copy to the name of the record's shape.
+    pub(super) async fn move_copy(
+        &mut self,
+        subject: Subject<'_>,
+        mut mapping: Mapping,
+    ) -> Result<Mapping> {
+        let (shape, name) = (subject.shape, &subject.shape.table);
+        let copy = self.find_copy(subject, &mut mapping).await?;
+        let is_there = self.target.describe(name).await?.zip(copy.as_ref());
+        let is_there = mapping.table == *name
+            || is_there
+                .is_some_and(|(there, copy)| there.marker.is_same(&copy.marker) == Some(true));
+        match copy {
+            Some(_) if is_there => {}
+            Some(copy) => {
+                if let Some(table) = self.vacate(subject).await? {
+                    return Err(self.name_taken(&table, &copy.name));
+                }
+                self.rename_table(&copy.name, name).await?;
+            }
+            None => {
+                if self.occupant(name, &mapping.id).is_some_and(|other| !other.is_dropped) {
+                    self.vacate(subject).await?;
+                }
+                if !mapping.columns.is_empty() || mapping.origin != shape.source {
+                    mapping.unfilled.push(mapping.id.clone());
+                }
+                (mapping.marker, mapping.is_created, mapping.columns) = (None, false, Vec::new());
+            }
+        }
+        (mapping.wanted, mapping.origin) = (name.clone(), shape.source.clone());
+        let source = shape.source.as_ref().map(|(_, table)| table.as_str());
+        self.record_move(&mut mapping, name.clone(), source).await?;
+        Ok(mapping)
+    }
+
+    async fn rename_table(&mut self, from: &TableName, to: &TableName) -> Result<()> {
+        if let Some(schema) = &to.schema {
+            self.target.ensure_schema(schema).await?;
+        }
+        for sql in self.settings.engine().renaming(from, to) {
+            if let Err(error) = self.alter(&sql).await {
+                return Err(self.not_altered(error, &sql));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if a new table takes the name of one that may still exist under another.
+    pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
+        let occupant = self.occupant(&shape.table, &identity.table_id);
+        // After an offset reset, a source gives new ids to tables that have not changed.
+        let is_alive =
+            |other: Mapping| !other.is_dropped && other.generation == identity.generation;
+        self.follows_tables(identity)
+            && identity.replaces.is_some()
+            && occupant.is_some_and(is_alive)
+    }
+
+    /// Sets aside the copy that has the name of the record's shape. Returns a table of that name
+    /// which is no copy, and so stays.
+    async fn vacate(
+        &mut self,
+        Subject { shape, identity, .. }: Subject<'_>,
+    ) -> Result<Option<Table>> {
+        let (name, table) = (&shape.table, self.target.describe(&shape.table).await?);
+        let mut occupant = self.occupant(name, &identity.table_id);
+        // The sink has written that table only before it had ids.
+        if let Some(id) = identity.replaces.as_ref().filter(|id| !self.mappings.contains_key(*id))
+            && occupant.is_none()
+            && self.target.remembers(name).await?
+        {
+            occupant = Some(Mapping::new(id, shape));
+            self.store(&Mapping::new(id, shape)).await?;
+        }
+        let Some(mut other) = occupant else { return Ok(table) };
+        let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !other.is_shared;
+        let (aside, stays) = (other.aside_name(), table.clone().filter(|table| !is_copy(table)));
+        if table.is_some() && stays.is_none() {
+            self.rename_table(name, &aside).await?;
+        }
+        self.record_move(&mut other, aside, None).await?;
+        Ok(stays)
+    }
+
+    fn name_taken(&self, table: &Table, copy: &TableName) -> ConnectorError {
+        let name = &table.name;
+        let what = format!(
+            "the source has renamed the table of {copy}, but the target has another table named {name}"
+        );
+        let aside = TableName { table: set_aside(&name.table, ""), ..name.clone() };
+        let sql = self.settings.engine().renaming(name, &aside).join("; ");
+        stop(
+            code::TABLE,
+            what,
+            format!(
+                "if that table is the renamed copy, drop or rename {copy}; otherwise rename it: {sql}"
+            ),
+        )
+    }
+
+    /// Returns a new mapping under the name of the record's shape, or `None` if that table merges
+    /// several source tables. `previous` is the mapping under a name that the sink does not change.
+    pub(super) async fn claim_name(
+        &mut self,
+        subject: Subject<'_>,
+        previous: Option<&Mapping>,
+    ) -> Result<Option<Mapping>> {
+        let Subject { shape, identity, mode, .. } = subject;
+        let mut mapping = Mapping::new(&identity.table_id, shape);
+        mapping.is_split = identity.root.is_some();
+        let is_renamed = identity.before.as_ref().is_some_and(|before| before.table != shape.table);
+        let mut lacks_rows = previous.is_some() || is_renamed;
+        if mode == Mode::Change && self.must_vacate(subject) {
+            self.vacate(subject).await?;
+        } else if let Some(mut other) = self.occupant(&shape.table, &identity.table_id) {
+            if !other.is_dropped && other.origin != shape.source {
+                // If the settings forbid the merge, the table's reservation stops the task.
+                other.is_shared = !self.settings.deletes_rows();
+                return self.store(&other).await.map(|()| None);
+            }
+            mapping.inherit(&other);
+            lacks_rows |= !other.is_dropped;
+            (other.table, other.marker, other.columns) = (other.aside_name(), None, Vec::new());
+            self.store(&other).await?;
+        }
+        if lacks_rows && identity.is_trail {
+            mapping.unfilled =
+                previous.map(|previous| previous.unfilled.clone()).unwrap_or_default();
+            mapping.unfilled.push(mapping.id.clone());
+        }
+        if lacks_rows || !mapping.columns.is_empty() {
+            self.store(&mapping).await?;
+        }
+        Ok(Some(mapping))
+    }
+
+    /// Applies the drop of a source table.
+    pub(super) async fn drop_copy(
+        &mut self,
+        subject: Subject<'_>,
+        mut mapping: Mapping,
+    ) -> Result<()> {
+        self.discard_copy(subject, &mut mapping).await?;
+        (mapping.is_dropped, mapping.unfilled) = (true, Vec::new());
+        self.store(&mapping).await
+    }
+
+    /// Drops a copy that holds nothing but the source's rows, and empties any other. A sink that
+    /// keeps deleted rows leaves it as it is. Returns true if the copy had rows.
+    pub(super) async fn discard_copy(
+        &mut self,
+        subject: Subject<'_>,
+        mapping: &mut Mapping,
+    ) -> Result<bool> {
+        let is_known = self.mappings.contains_key(&mapping.id);
+        if !is_known && self.occupant(&mapping.table, &mapping.id).is_some() {
+            mapping.table = mapping.aside_name();
+        }
+        // The name in the record may belong to another table by now.
+        let shape = subject.shape.modified(|shape| shape.table = mapping.table.clone());
+        let found = self.find_copy(Subject { shape: &shape, ..subject }, mapping).await?;
+        let removes =
+            self.follows_tables(subject.identity) && self.settings.is_exact_copy() && is_known;
+        let engine = self.settings.engine();
+        let (mut had_rows, mut is_kept) = (false, found.is_some());
+        if let Some(table) = found.as_ref().filter(|_| removes) {
+            had_rows = !self
+                .target
+                .query(&format!("SELECT 1 FROM {} LIMIT 1", table.rows(engine)))
+                .await?
+                .is_empty();
+            let sql = format!("DROP TABLE {}", engine.qualified(&table.name));
+            // A view can depend on the table.
+            is_kept = !mapping.owns(table)
+                || match self.alter(&sql).await {
+                    Err(error) if error.retry == Retry::Backoff => return Err(error),
+                    outcome => outcome.is_err(),
+                };
+            if is_kept {
+                tracing::warn!(table = %table.name, "the source table is gone; its copy is emptied and kept");
+                self.empty(&shape, table).await?;
+            }
+        }
+        if !is_kept || removes {
+            self.target.forget_table(&mapping.table).await?;
+        }
+        if !is_kept {
+            (mapping.table, mapping.marker, mapping.columns) =
+                (mapping.aside_name(), None, Vec::new());
+        }
+        Ok(had_rows)
+    }
+}

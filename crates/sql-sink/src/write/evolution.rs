@@ -1,0 +1,370 @@
+//! Follows a source table by its ids: finds its copy, and runs the steps that `evolve` plans.
+//!
+//! Each function here runs twice for a record that changes a table. The first run is a
+//! [`Mode::Probe`], which ends at the first statement. The writer then applies the records before
+//! that one, and the second run makes the changes.
+
+use std::sync::Arc;
+
+use highwater_connector::{ConnectorError, Retry};
+
+use super::apply::Applier;
+use crate::error::{Result, code, retry};
+use crate::evolve::{Mapping, Planner, Step};
+use crate::record::{Action, Change, Identity, SOURCE_PARTITION, Shape};
+use crate::settings::Evolution;
+use crate::sql::{Binding, Table};
+use crate::target::{CopyEvent, not_defined};
+use crate::types::Engine;
+
+/// The most steps for one record. PostgreSQL allows 1,600 columns.
+const MAX_STEPS: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// Earlier records may not be written yet, so no table may change.
+    Probe,
+    Change,
+}
+
+/// The table that a record is written to.
+pub(super) enum Placement {
+    /// The table must change first.
+    Due,
+    /// The record has no effect, because its table is gone.
+    Nowhere,
+    /// The record's own names count.
+    ByName(Arc<Shape>),
+    Mapped {
+        /// The record's shape, or for a partition that of its partitioned table.
+        wanted: Arc<Shape>,
+        /// The same shape with the target's names.
+        placed: Arc<Shape>,
+        /// The mapping to store once the table exists.
+        mapping: Box<Mapping>,
+    },
+}
+
+/// A record whose table has ids.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) shape: &'a Arc<Shape>,
+    pub(super) identity: &'a Identity,
+    pub(super) action: &'a Action,
+    pub(super) mode: Mode,
+}
+
+impl Subject<'_> {
+    /// Returns true for a mark or a gap in a trail. It can name an outdated description, as the
+    /// empty snapshot of a renamed table does, so it never shows what the table should become.
+    pub(super) const fn is_mark(&self) -> bool {
+        self.identity.is_trail
+            && matches!(self.action, Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap)
+    }
+}
+
+impl Applier {
+    /// Makes the schema change that a record needs. In PostgreSQL it joins the open transaction, if
+    /// `is_open` says that there is one.
+    pub(super) async fn evolve(&mut self, change: &Change, is_open: bool) -> Result<()> {
+        // PostgreSQL cannot alter a table whose deferred constraints are pending.
+        self.target
+            .execute(if is_open { "SET CONSTRAINTS ALL IMMEDIATE" } else { "BEGIN" })
+            .await?;
+        self.statements.clear();
+        self.forget_descriptions();
+        self.bind(change, Mode::Change, false).await?;
+        self.forget_descriptions();
+        self.target
+            .execute(if is_open { "SET CONSTRAINTS ALL DEFERRED" } else { "COMMIT" })
+            .await
+            .map(drop)
+    }
+
+    /// Returns true if the sink moves, drops and merges tables for this record.
+    pub(super) fn follows_tables(&self, identity: &Identity) -> bool {
+        self.settings.evolution == Evolution::Follow && identity.is_trail
+    }
+
+    pub(super) async fn place(&mut self, change: &Change, mode: Mode) -> Result<Placement> {
+        let Change { shape, action, .. } = change;
+        let Some(identity) = &shape.identity else {
+            let is_ddl = *action == Action::Alter;
+            return Ok(if is_ddl {
+                Placement::Nowhere
+            } else {
+                Placement::ByName(Arc::clone(shape))
+            });
+        };
+        let subject = Subject { shape, identity, action, mode };
+        if identity.former_parents.is_some() && !self.follows_tables(identity) {
+            return Ok(Placement::Nowhere);
+        }
+        if self.follows_tables(identity)
+            && let Some(placement) = self.place_partition(subject).await?
+        {
+            return Ok(placement);
+        }
+        self.place_table(subject).await
+    }
+
+    /// Places a record in the copy of the table that its shape names.
+    pub(super) async fn place_table(&mut self, subject: Subject<'_>) -> Result<Placement> {
+        let Subject { shape, identity, mode, .. } = subject;
+        let mut stored = self.mapping(&identity.table_id).await?;
+        if let Some(before) = &identity.before
+            && stored
+                .as_ref()
+                .is_none_or(|mapping| mapping.columns.is_empty() && !mapping.is_dropped)
+        {
+            stored = self.adopt(&identity.table_id, before, stored).await?;
+        }
+        let is_moved = stored.as_ref().is_some_and(|mapping| mapping.origin != shape.source);
+        let is_gone =
+            identity.is_dropped || stored.as_ref().is_some_and(|mapping| mapping.is_dropped);
+        let has_lost_name = stored
+            .as_ref()
+            .is_some_and(|own| own.table == own.aside_name() && !own.columns.is_empty());
+        if subject.is_mark() && (is_moved || is_gone || has_lost_name) {
+            // Only an exact copy has lost its rows already.
+            let is_done =
+                self.follows_tables(identity) && (!is_gone || self.settings.is_exact_copy());
+            let is_known = stored.as_ref().is_some_and(|mapping| !mapping.is_shared);
+            return Ok(if is_done && is_known {
+                Placement::Nowhere
+            } else {
+                Placement::ByName(shape.bare())
+            });
+        }
+        let is_aside = |mapping: &Mapping| mapping.table == mapping.aside_name();
+        let mapping = match stored {
+            Some(mapping) if mapping.is_shared => return Ok(by_name(subject)),
+            Some(mapping) if mapping.is_dropped => return Ok(Placement::Nowhere),
+            _ if identity.is_dropped && mode == Mode::Probe => return Ok(Placement::Due),
+            _ if identity.is_dropped => {
+                let mapping = stored.unwrap_or_else(|| Mapping::new(&identity.table_id, shape));
+                return self.drop_copy(subject, mapping).await.map(|()| Placement::Nowhere);
+            }
+            Some(mapping) if mapping.wanted == shape.table && !is_moved && !is_aside(&mapping) => {
+                mapping
+            }
+            _ if mode == Mode::Probe && (stored.is_some() || self.must_vacate(subject)) => {
+                return Ok(Placement::Due);
+            }
+            // Otherwise the name format has changed, which renames nothing.
+            Some(mapping) if self.follows_tables(identity) && (is_moved || is_aside(&mapping)) => {
+                self.move_copy(subject, mapping).await?
+            }
+            _ => match self.claim_name(subject, stored.as_ref()).await? {
+                Some(mapping) => mapping,
+                None => return Ok(by_name(subject)),
+            },
+        };
+        self.follow_columns(subject, mapping).await
+    }
+
+    async fn follow_columns(
+        &mut self,
+        subject: Subject<'_>,
+        mut mapping: Mapping,
+    ) -> Result<Placement> {
+        let Subject { shape, identity, action, mode } = subject;
+        let (settings, collation) = (Arc::clone(&self.settings), self.target.collation());
+        let engine = settings.engine();
+        let Some(mut table) = self.find_copy(subject, &mut mapping).await? else {
+            (mapping.columns, mapping.marker, mapping.table) =
+                (Vec::new(), None, mapping.wanted.clone());
+            return Ok(mapped(subject, mapping, false));
+        };
+        let is_new = mapping.columns.is_empty();
+        // Per-table topics have no order across partitions, so an older description can come later.
+        let is_outdated = !identity.is_trail && identity.revision < mapping.revision;
+        let needs_column = shape.column_by_id(SOURCE_PARTITION).is_some()
+            && mapping.column(SOURCE_PARTITION).is_none();
+        let is_passive = !is_new
+            && !needs_column
+            && (is_outdated || subject.is_mark() && mapping.generation == identity.generation);
+        let applied = mapping.clone();
+        for _ in 0..MAX_STEPS {
+            let lost = mapping.locate(engine, shape, &table);
+            mapping.unfilled.extend(lost.into_iter().filter(|_| !is_passive));
+            let planner = Planner {
+                settings: &settings,
+                collation,
+                shape,
+                identity,
+                table: &table,
+                is_ddl: *action == Action::Alter,
+            };
+            let step = match is_passive {
+                true => planner.late_drop(&mut mapping).filter(|_| !is_outdated),
+                // The table is first checked not to be the source, under its own names.
+                false
+                    if is_new && mode == Mode::Probe && !self.may_write(shape, action).await? =>
+                {
+                    return Ok(Placement::Nowhere);
+                }
+                false => planner.next_step(&mut mapping)?,
+            };
+            // A change that somebody has made already also waits, or a replay would undo it.
+            if mode == Mode::Probe && (step.is_some() || mapping.contradicts(&applied)) {
+                return Ok(Placement::Due);
+            }
+            let Some(step) = step else {
+                return Ok(mapped(subject, mapping, is_passive));
+            };
+            self.store(&mapping).await?;
+            self.run_step(&planner, &step, &mut mapping).await?;
+            self.store(&mapping).await?;
+            table = self.target.described(&mapping.table).await?;
+        }
+        Err(not_settled(shape))
+    }
+
+    async fn run_step(
+        &mut self,
+        planner: &Planner<'_>,
+        step: &Step,
+        mapping: &mut Mapping,
+    ) -> Result<()> {
+        let sql = step.sql(planner);
+        if let Step::Inspect { id, .. } = step {
+            let has_values = !self.target.query(&sql).await?.is_empty();
+            mapping.unfilled.extend(has_values.then(|| id.clone()));
+        } else if let Err(error) = self.alter(&sql).await {
+            // The statement of a previous task may have completed meanwhile.
+            let is_changed = |now: Table| now.columns != planner.table.columns;
+            if error.retry == Retry::Never
+                && is_changed(self.target.described(&mapping.table).await?)
+            {
+                return Ok(());
+            }
+            return self.recover(planner, step, mapping, error).await;
+        }
+        step.record(mapping);
+        Ok(())
+    }
+
+    /// Makes a change of a type or a key that the old values prevent. The source reads the table
+    /// again after such a change, and until then the copy is reported as incomplete.
+    async fn recover(
+        &mut self,
+        planner: &Planner<'_>,
+        step: &Step,
+        mapping: &mut Mapping,
+        error: ConnectorError,
+    ) -> Result<()> {
+        let (sql, is_partition) = (step.sql(planner), planner.identity.partition.is_some());
+        let is_about_values = error.code == code::RECORD && self.settings.is_exact_copy();
+        match step {
+            // Partitions with keys of their own can have equal keys.
+            Step::AddKey { .. } if is_about_values && is_partition => {
+                mapping.key = planner.shape.key_ids();
+                return Ok(());
+            }
+            Step::AddKey { .. } | Step::Retype { .. }
+                if is_about_values && planner.identity.is_trail => {}
+            _ => return Err(self.not_altered(error, &sql)),
+        }
+        mapping.unfilled.push(mapping.id.clone());
+        self.store(mapping).await?;
+        let statements = match step.without_values(planner) {
+            Some(statements) => statements,
+            None => {
+                self.empty(planner.shape, planner.table).await?;
+                vec![sql]
+            }
+        };
+        for sql in statements {
+            if let Err(error) = self.alter(&sql).await {
+                return Err(self.not_altered(error, &sql));
+            }
+        }
+        step.record(mapping);
+        Ok(())
+    }
+
+    /// Removes all rows of a table.
+    pub(super) async fn empty(&mut self, shape: &Shape, table: &Table) -> Result<u64> {
+        let binding =
+            Binding::new(self.settings.engine(), &shape.bare(), &Arc::new(table.clone()))?;
+        self.clear_where(&[&binding], &[None]).await
+    }
+
+    /// Runs one statement of a schema change. A transaction is open afterwards, also after an error.
+    pub(super) async fn alter(&mut self, sql: &str) -> Result<()> {
+        tracing::info!(connector = self.settings.connector, sql, "changing a table in the target");
+        if self.settings.engine() == Engine::MySql {
+            let outcome = self.target.execute(sql).await;
+            return outcome.and(self.target.execute("BEGIN").await).map(drop);
+        }
+        self.target.execute("SAVEPOINT step").await?;
+        match self.target.execute(sql).await {
+            Ok(_) => self.statements.push(sql.to_owned()),
+            Err(error) if error.retry == Retry::Backoff => return Err(error),
+            Err(error) => {
+                return self.target.execute("ROLLBACK TO SAVEPOINT step").await.and(Err(error));
+            }
+        }
+        self.target.execute("RELEASE SAVEPOINT step").await.map(drop)
+    }
+
+    /// Returns the error for a rejected statement. Its remedy also has the earlier statements that
+    /// PostgreSQL rolls back.
+    pub(super) fn not_altered(&self, error: ConnectorError, sql: &str) -> ConnectorError {
+        let all: Vec<_> = self.statements.iter().map(String::as_str).chain([sql]).collect();
+        not_defined(error, &all.join("; "))
+    }
+
+    /// Stores a mapping if it has changed, and reports or clears the values that it lacks.
+    pub(super) async fn store(&mut self, mapping: &Mapping) -> Result<()> {
+        let old = self.mappings.get(&mapping.id);
+        if old == Some(mapping) {
+            return Ok(());
+        }
+        let unfilled = old.map_or(0, |old| old.unfilled.len());
+        let event = match mapping.unfilled.len() {
+            0 if unfilled > 0 => Some(CopyEvent::Filled),
+            count if count > unfilled => Some(CopyEvent::Unfilled),
+            _ => None,
+        };
+        let mut stored = mapping.clone();
+        stored.unfilled.sort();
+        stored.unfilled.dedup();
+        self.target.store_mapping(&stored).await?;
+        self.mappings.insert(mapping.id.clone(), stored);
+        match event {
+            Some(event) => self.note_copy(mapping, event).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the placement in a table that is ready. A passive record leaves the mapping as it is.
+fn mapped(
+    Subject { shape, identity, action, .. }: Subject<'_>,
+    mut mapping: Mapping,
+    is_passive: bool,
+) -> Placement {
+    if !is_passive {
+        // Partitions have revisions of their own, and only per-table topics need them.
+        mapping.revision = if identity.is_trail { 0 } else { identity.revision };
+        mapping.generation.clone_from(&identity.generation);
+        mapping.has_own_rows |= identity.partition.is_none() && action.row().is_some();
+    }
+    let (wanted, placed) = (Arc::clone(shape), mapping.place(shape, is_passive));
+    Placement::Mapped { wanted, placed, mapping: Box::new(mapping) }
+}
+
+fn by_name(subject: Subject<'_>) -> Placement {
+    match subject.action {
+        Action::Alter => Placement::Nowhere,
+        _ => Placement::ByName(Arc::clone(subject.shape)),
+    }
+}
+
+/// Returns the error for a table that keeps needing changes, as when somebody undoes each one.
+pub(super) fn not_settled(shape: &Shape) -> ConnectorError {
+    let what = format!("table {} changed in the target while the sink altered it", shape.table);
+    retry(code::INTERRUPTED, what)
+}

@@ -1,0 +1,300 @@
+//! Writes the partitions of a source table into one target table, under the partitioned table's
+//! name.
+
+use std::sync::Arc;
+
+use highwater_connector::Parent;
+
+use super::apply::Applier;
+use super::evolution::{Mode, Placement, Subject};
+use crate::error::Result;
+use crate::evolve::{Mapping, Member, Scopes};
+use crate::record::{Action, Bound, Cell, Level, Membership, Partition, Shape};
+use crate::sql::{Binding, SnapshotKeys, Table, ValueList};
+use crate::target::{CopyEvent, CopyName};
+
+impl Applier {
+    /// Places a record of a table that is or was a partition. Returns `None` if the record belongs
+    /// in a copy of its own table.
+    pub(super) async fn place_partition(
+        &mut self,
+        subject: Subject<'_>,
+    ) -> Result<Option<Placement>> {
+        let Subject { shape, identity, mode, .. } = subject;
+        if let Some(parents) = &identity.former_parents {
+            return match mode {
+                _ if parents.is_empty() => Ok(Some(Placement::Nowhere)),
+                Mode::Probe => Ok(Some(Placement::Due)),
+                Mode::Change => {
+                    self.remove_by_bounds(shape, parents).await.map(|()| Some(Placement::Nowhere))
+                }
+            };
+        }
+        let mut own = self.mapping(&identity.table_id).await?;
+        let root = identity.root.as_ref().filter(|_| !identity.is_dropped);
+        let wanted = root.and_then(|root| root.partition());
+        if own.as_ref().is_some_and(|own| own.is_dropped && own.member.is_some()) {
+            return Ok(Some(Placement::Nowhere));
+        }
+        let member = own.as_ref().and_then(|own| own.member.as_ref());
+        let is_settled =
+            member.zip(wanted).is_some_and(|(own, wanted)| own.partition.has_place_of(wanted));
+        let mut lacks_rows = false;
+        match &mut own {
+            // Such a mark belongs to the empty snapshot that follows a partition's departure.
+            Some(own) if subject.is_mark() && !is_settled => {
+                let is_outdated = own.member.is_some() || root.is_some() && !own.is_split;
+                return Ok(is_outdated.then_some(Placement::Nowhere));
+            }
+            Some(own) if own.member.is_some() && !is_settled => {
+                if mode == Mode::Probe {
+                    return Ok(Some(Placement::Due));
+                }
+                lacks_rows = self.leave(subject, own).await?;
+                if own.is_dropped {
+                    return Ok(Some(Placement::Nowhere));
+                }
+            }
+            _ => {}
+        }
+        let Some((root, partition)) = root.zip(wanted) else {
+            if let Some(mut own) = own.filter(|_| lacks_rows) {
+                own.unfilled.push(own.id.clone());
+                self.store(&own).await?;
+            }
+            return Ok(None);
+        };
+        if !is_settled && self.keeps_own_table(subject, own.as_ref(), root, partition).await? {
+            return Ok(None);
+        }
+        if let Some(own) =
+            own.as_mut().filter(|own| own.member.is_none() && !own.columns.is_empty())
+        {
+            if mode == Mode::Probe {
+                return Ok(Some(Placement::Due));
+            }
+            lacks_rows |= self.discard_copy(subject, own).await?;
+        }
+        self.join(subject, root, partition, lacks_rows).await.map(Some)
+    }
+
+    /// Returns true if the partitions of this table were copied one by one before the sink merged
+    /// partitions. They keep their tables, and new partitions get theirs.
+    async fn keeps_own_table(
+        &mut self,
+        Subject { shape, identity, .. }: Subject<'_>,
+        own: Option<&Mapping>,
+        root: &Shape,
+        partition: &Partition,
+    ) -> Result<bool> {
+        let stored = self.mapping(&partition.root).await?;
+        if stored.as_ref().is_some_and(|root| root.is_split) {
+            return Ok(true);
+        }
+        let is_attached = identity.before.as_ref().and_then(|before| before.identity.as_ref());
+        let is_attached = is_attached.is_some_and(|before| before.root.is_none());
+        let is_split = match own {
+            Some(own) => own.is_split,
+            None => {
+                !is_attached
+                    && identity.replaces.is_none()
+                    && self.is_written_by_name(shape).await?
+            }
+        };
+        if is_split {
+            let root = stored.unwrap_or_else(|| Mapping::new(&partition.root, root));
+            self.store(&Mapping { is_split, is_shared: true, ..root }).await?;
+        }
+        Ok(is_split)
+    }
+
+    /// Returns true if the sink has written a table of this name without knowing its ids.
+    async fn is_written_by_name(&mut self, shape: &Shape) -> Result<bool> {
+        let is_mapped = self.mappings.values().any(|other| other.table == shape.table);
+        Ok(!is_mapped
+            && (self.target.remembers(&shape.table).await?
+                || self.target.copy_state(&shape.table).await?.is_written))
+    }
+
+    /// Places a partition's record in the copy of its partitioned table, and lists the partition.
+    async fn join(
+        &mut self,
+        subject: Subject<'_>,
+        root: &Arc<Shape>,
+        partition: &Partition,
+        lacks_rows: bool,
+    ) -> Result<Placement> {
+        let known = self.mappings.get(&partition.id).and_then(|own| own.member.clone());
+        let name =
+            self.mappings.get(&partition.root).map_or(&root.table, |root| &root.table).clone();
+        let table = self.target.describe(&name).await?;
+        let root = &root.keyed_for(table.as_ref().map_or(&[], |table| &table.keys));
+        let Some(identity) = &root.identity else { return Ok(Placement::Nowhere) };
+        let last = self.members(&partition.root).map(|member| member.sequence).max().unwrap_or(0);
+        let sequence = known.as_ref().map_or(last + 1, |known| known.sequence);
+        let member = Member { partition: partition.clone(), sequence };
+        if let Some(table) = table.filter(|_| known.is_none() && self.settings.sweeps)
+            && let Some(stale) =
+                self.scopes(&partition.root, &table).and_then(|all| all.superseded_by(&member))
+        {
+            if subject.mode == Mode::Probe {
+                return Ok(Placement::Due);
+            }
+            self.remove_rows(root, &table, &stale).await?;
+        }
+        if known.is_none() || !subject.is_mark() {
+            if let Some(known) = known.filter(|known| known.partition.name != partition.name) {
+                let source = partition.source.as_deref();
+                self.target
+                    .move_state(&known.partition.name, Some(&partition.name), source)
+                    .await?;
+            }
+            self.store(&Mapping {
+                member: Some(member),
+                ..Mapping::new(&partition.id, subject.shape)
+            })
+            .await?;
+        }
+        if lacks_rows {
+            self.target.note(root, CopyEvent::Unfilled).await?;
+        }
+        // A mark can have a name that the partitioned table has lost.
+        let root = &match self.mappings.get(&partition.root).filter(|_| subject.is_mark()) {
+            Some(own) => root.modified(|root| {
+                (root.table, root.source) = (own.wanted.clone(), own.origin.clone())
+            }),
+            None => Arc::clone(root),
+        };
+        self.place_table(Subject { shape: root, identity, ..subject }).await
+    }
+
+    /// Removes a partition and its rows from its partitioned table's copy. Returns true if it had rows.
+    async fn leave(
+        &mut self,
+        Subject { shape, identity, .. }: Subject<'_>,
+        own: &mut Mapping,
+    ) -> Result<bool> {
+        let Some(member) = own.member.clone() else { return Ok(false) };
+        let had_rows = self.remove_member(shape, &member).await?;
+        self.target.move_state(&member.partition.name, None, None).await?;
+        let is_dropped = identity.is_dropped;
+        *own = Mapping {
+            is_dropped,
+            member: is_dropped.then_some(member),
+            ..Mapping::new(&own.id, shape)
+        };
+        // Until it has a table, the name may be that of another copy.
+        own.table = own.aside_name();
+        self.store(own).await.map(|()| had_rows)
+    }
+
+    /// Removes the rows of a partition whose records carry the name of its partitioned table.
+    async fn remove_by_bounds(&mut self, shape: &Shape, parents: &[Parent]) -> Result<()> {
+        let root_id = parents.last().and_then(|root| root.id.clone()).unwrap_or_default();
+        let Some(root) = self.mapping(&root_id).await? else { return Ok(()) };
+        let Some(table) = self.target.describe(&root.table).await? else { return Ok(()) };
+        let (engine, keeps_case) = (self.settings.engine(), self.settings.keeps_case);
+        let column = |name: &str| {
+            let (id, column) =
+                root.column_named(&if keeps_case { name.to_owned() } else { name.to_lowercase() })?;
+            Some((id.to_owned(), table.column(engine, column)?.kind))
+        };
+        let mut levels: Vec<_> = parents.iter().map(|parent| Level::of(parent, column)).collect();
+        // The sink does not know the partitions beside a default partition.
+        levels
+            .iter_mut()
+            .filter(|level| level.bound == Bound::Default)
+            .for_each(|level| level.bound = Bound::Opaque);
+        let (name, membership) = (shape.table.clone(), Membership::Bounds);
+        let partition =
+            Partition { id: String::new(), root: root_id, name, source: None, levels, membership };
+        self.remove_member(shape, &Member { partition, sequence: u64::MAX }).await.map(drop)
+    }
+
+    async fn remove_member(&mut self, shape: &Shape, member: &Member) -> Result<bool> {
+        let root = self.mapping(&member.partition.root).await?;
+        let Some(mut root) = root.filter(|root| !root.is_dropped) else { return Ok(true) };
+        let Some(table) = self.target.describe(&root.table).await?.filter(|_| self.settings.sweeps)
+        else {
+            return Ok(true);
+        };
+        let Some(scope) = self.scopes(&root.id, &table).and_then(|all| all.rows_of(member)) else {
+            root.unfilled.push(root.id.clone());
+            return self.store(&root).await.map(|()| true);
+        };
+        let had_rows = self.remove_rows(shape, &table, &scope).await? > 0;
+        let connector = &self.settings.connector;
+        self.target.execute(SnapshotKeys::discard_named(connector, &member.partition.id)).await?;
+        if let Some(list) = ValueList::of(connector, &member.partition) {
+            self.target.execute(list.discard()).await?;
+        }
+        Ok(had_rows)
+    }
+
+    async fn remove_rows(&mut self, shape: &Shape, table: &Table, condition: &str) -> Result<u64> {
+        let binding =
+            Binding::new(self.settings.engine(), &shape.bare(), &Arc::new(table.clone()))?;
+        self.clear_where(&[&binding], &[Some(condition.to_owned())]).await
+    }
+
+    fn members<'a>(&'a self, root_id: &'a str) -> impl Iterator<Item = &'a Member> {
+        let members = self
+            .mappings
+            .values()
+            .filter(|own| !own.is_dropped)
+            .filter_map(|own| own.member.as_ref());
+        members.filter(move |member| member.partition.root == root_id)
+    }
+
+    fn scopes<'a>(&'a self, root_id: &'a str, table: &'a Table) -> Option<Scopes<'a>> {
+        Some(Scopes {
+            engine: self.settings.engine(),
+            connector: &self.settings.connector,
+            root: self.mappings.get(root_id)?,
+            table,
+            members: self.members(root_id).collect(),
+        })
+    }
+
+    /// Returns the condition for the rows that a truncate or a snapshot concerns, or `None` for all
+    /// rows. If a partition's rows cannot be found, none are selected and the copy is reported.
+    pub(super) async fn scope(&mut self, binding: &Binding) -> Result<Option<String>> {
+        let Some(partition) = binding.shape.partition() else { return Ok(None) };
+        let member =
+            self.members(&partition.root).find(|member| member.partition.id == partition.id);
+        let scopes = self.scopes(&partition.root, &binding.table);
+        let scope = member.zip(scopes).and_then(|(member, all)| all.rows_of(member));
+        if scope.is_none() {
+            self.target.note(&binding.shape, CopyEvent::MissedChange).await?;
+            self.target.note(&binding.shape, CopyEvent::Skipped).await?;
+        }
+        Ok(scope.or_else(|| Some("FALSE".to_owned())))
+    }
+
+    /// Records an event for a copy. A merged table has a state for each partition, because each
+    /// has its own snapshots.
+    pub(super) async fn note_copy(&mut self, mapping: &Mapping, event: CopyEvent) -> Result<()> {
+        let mut names: Vec<_> =
+            self.members(&mapping.id).map(|member| CopyName::from(&member.partition)).collect();
+        if names.is_empty() {
+            let source = mapping.origin.as_ref().map(|(_, table)| table.clone());
+            names.push(CopyName { table: mapping.table.clone(), source });
+        }
+        for name in names {
+            self.target.note_named(name, event).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Adds the id of their partition to the rows of an action, if the table has a column for it.
+pub(super) fn name_partition(shape: &Shape, action: &mut Action) {
+    let Some(partition) = shape.partition().filter(|own| own.membership == Membership::Column)
+    else {
+        return;
+    };
+    let (old, new) = action.rows_mut();
+    for row in old.into_iter().chain(new) {
+        row.push(Cell::Text(partition.id.clone()));
+    }
+}
