@@ -3,7 +3,7 @@
 # suite: part=remedies/sql-sink postgres=15 full
 
 
-from testing.e2e.sql_sink.sink_test import PASSWORD, SinkTest
+from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, PASSWORD, SinkTest
 
 
 class Postgres(SinkTest):
@@ -29,6 +29,57 @@ class Postgres(SinkTest):
         )
         self.recover("SQL_SINK_TABLE", "replace it")
         self.shows("SELECT note FROM t WHERE id = 1", "first", "twin")
+
+    def migrate(self, settings: dict[str, str], target: str, source: str) -> None:
+        """Copies table e, changes the target, and then the source."""
+        table = "CREATE TABLE e (id int PRIMARY KEY, a text, b text)"
+        self.source(f"{table}; INSERT INTO e VALUES (1, 'a', 'b')")
+        self.target(f"{table}; CREATE TABLE t (id int PRIMARY KEY, note text)")
+        self.replicate(settings, FOLLOWED)
+        self.settle()
+        self.target(target or "SELECT 1")
+        self.source(source)
+
+    def test_swap_is_followed(self) -> None:
+        self.migrate({}, "", "ALTER TABLE e RENAME a TO c; ALTER TABLE e RENAME b TO a; ALTER TABLE e RENAME c TO b")
+        self.recover("SQL_SINK_TABLE", "schema.evolution=follow")
+        self.shows("SELECT a, b FROM e", "b|a")
+
+    def test_rename_is_made_by_hand(self) -> None:
+        rename = "ALTER TABLE e RENAME COLUMN a TO c"
+        self.migrate({"schema.evolution": "none"}, "", rename)
+        self.recover("SQL_SINK_TABLE", "make it in the target", lambda: self.target(rename))
+        self.shows("SELECT c FROM e", "a")
+
+    def test_column_name_is_taken(self) -> None:
+        self.migrate(FOLLOW, "ALTER TABLE e ADD c int", "ALTER TABLE e RENAME a TO c")
+        self.recover("SQL_SINK_TABLE", "rename it")
+        self.shows("SELECT c FROM e", "a")
+
+    def test_table_name_is_taken(self) -> None:
+        self.migrate(FOLLOW, "CREATE TABLE f (own int)", "ALTER TABLE e RENAME TO f")
+        self.recover("SQL_SINK_TABLE", "otherwise rename it")
+        self.shows("SELECT a FROM f", "a")
+
+    def test_view_blocks_a_drop(self) -> None:
+        self.migrate(FOLLOW, "CREATE VIEW v AS SELECT a FROM e", "ALTER TABLE e DROP a")
+        self.recover("SQL_SINK_TABLE", "fix the cause", lambda: self.target("DROP VIEW v"))
+        self.has_columns("e", "id", "b")
+
+    def test_text_does_not_read_back(self) -> None:
+        self.migrate({}, "", "ALTER TABLE e ALTER id TYPE text; INSERT INTO e VALUES ('01', 'new')")
+        self.recover("SQL_SINK_RECORD", "fix the target", lambda: self.target("ALTER TABLE e ALTER id TYPE text"))
+        self.shows("SELECT id, a FROM e", "1|a", "01|new")
+
+    def test_ids_are_unreadable(self) -> None:
+        self.replicate()
+        self.settle()
+        self.stop()
+        self.target("UPDATE highwater_tables SET source_name = '{' WHERE target_table LIKE '.%'")
+        self.resume()
+        self.target(self.fails("SQL_SINK_TABLE").partition("by name: ")[2].partition("; ")[0])
+        self.highwater("connector", "restart", self.name)
+        self.flows()
 
     def test_identity_column(self) -> None:
         self.source("ALTER TABLE t ADD n int GENERATED ALWAYS AS IDENTITY")
@@ -169,7 +220,11 @@ class MySql(SinkTest):
         self.replicate()
         self.recover("SQL_SINK_TABLE", "convert")
 
+    migrate = Postgres.migrate
     test_key_changed_at_the_source = Postgres.test_key_changed_at_the_source
+    test_rename_is_made_by_hand = Postgres.test_rename_is_made_by_hand
+    test_column_name_is_taken = Postgres.test_column_name_is_taken
+    test_table_name_is_taken = Postgres.test_table_name_is_taken
 
     def test_snapshot_breaks_a_foreign_key(self) -> None:
         self.target("CREATE TABLE u (id int PRIMARY KEY)")

@@ -8,6 +8,10 @@ from testing.support.pipeline_test import PipelineTest, Settings
 from testing.support.postgres_source import Cluster
 
 PASSWORD = "sink-password"
+FOLLOW = {"schema.evolution": "follow"}
+# Settings of the source.
+WATCHFUL = {"slot.watch.interval.ms": "200"}
+FOLLOWED = WATCHFUL | {"consumers.follow.ids": "true"}
 
 
 class SinkTest(PipelineTest):
@@ -106,6 +110,20 @@ class SinkTest(PipelineTest):
             self.wait(f"{sql} returns the expected rows", is_done)
         finally:
             self.assertEqual(sorted(self.read(sql).splitlines()), sorted(rows), self.task())
+
+    def catalog(self, view: str) -> str:
+        schema = "DATABASE()" if self.is_mysql else "'public'"
+        return f"information_schema.{view} WHERE table_schema = {schema} AND table_name NOT LIKE 'highwater%'"
+
+    def has_tables(self, *names: str) -> None:
+        self.shows(f"SELECT table_name FROM {self.catalog('tables')}", *names)
+
+    def has_columns(self, table: str, *names: str) -> None:
+        self.shows(f"SELECT column_name FROM {self.catalog('columns')} AND table_name = '{table}'", *names)
+
+    def has_no_warning(self) -> None:
+        self.settle()
+        self.wait("no warning remains", lambda: self.fact("rows_written") and not self.fact("warnings"))
 
     def insert(self, note: str) -> None:
         self.source(f"INSERT INTO t (id, note) SELECT max(id) + 1, '{note}' FROM t")

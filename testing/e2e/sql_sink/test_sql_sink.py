@@ -304,7 +304,8 @@ class Behaviour:
         self.create()
         # The offset skips the snapshot's beginning, its stored key deletes row 90, and the lane mark covers row 2.
         self.shows("SELECT * FROM t", "1|first", "3|new", "91|kept")
-        self.shows("SELECT epoch, (SELECT count(*) FROM highwater_tables) FROM highwater_offsets", "4|1")
+        others = "SELECT count(*) FROM highwater_tables WHERE target_table NOT LIKE '.%'"
+        self.shows(f"SELECT epoch, ({others}) FROM highwater_offsets", "4|1")
 
 
 class Postgres(Behaviour, SinkTest):

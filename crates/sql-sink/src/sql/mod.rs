@@ -69,7 +69,7 @@ impl Engine {
         let renamed =
             |old: &str, name: &str| format!("ALTER TABLE {old} RENAME TO {}", self.quote(name));
         match (self, &to.schema) {
-            (Self::MySql, _) => vec![format!("RENAME TABLE {old} TO {new}")],
+            (Self::MySql, _) => vec![format!("ALTER TABLE {old} RENAME TO {new}")],
             (Self::Postgres, Some(schema)) if from.schema != to.schema => {
                 let moved =
                     |old: &str| format!("ALTER TABLE {old} SET SCHEMA {}", self.quote(schema));
