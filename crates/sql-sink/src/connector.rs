@@ -1,4 +1,4 @@
-//! The plugin that the worker sees.
+//! The SQL sink's implementation of `SinkConnector`.
 
 use std::collections::BTreeMap;
 

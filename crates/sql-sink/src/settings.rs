@@ -179,7 +179,8 @@ impl Settings {
         self.sweeps || self.truncates && self.write_mode != WriteMode::History
     }
 
-    /// Returns whether the field lists let a field of this topic through.
+    /// Returns true if `field.include.list` and `field.exclude.list` select this field of this
+    /// topic.
     pub(crate) fn writes(&self, topic: &str, field: &str) -> bool {
         let names = |item: &String| {
             item == field || item.split_once(':').is_some_and(|parts| parts == (topic, field))

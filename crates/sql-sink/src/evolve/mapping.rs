@@ -60,8 +60,8 @@ pub(crate) struct MappedColumn {
     pub(super) declared: String,
     /// The source column that it holds. `None` for a column of the target's own.
     pub(super) holds: Option<SourceColumn>,
-    /// Whether it is older than the mapping and holds no source column. It may then have values of a
-    /// source column that was dropped before the source had ids.
+    /// Whether the column existed before the mapping and holds no source column. It may have values
+    /// of a source column that was dropped before the source had ids.
     pub(super) is_legacy: bool,
 }
 
@@ -126,8 +126,8 @@ impl Mapping {
         self.is_created && !table.is_linked && table.columns.iter().all(is_copied)
     }
 
-    /// Takes over the table of another source table. Its columns keep their values, under ids that
-    /// no description has.
+    /// Takes over the target table of another source table. The old column ids get a prefix,
+    /// because ids are unique only within one source table.
     pub(crate) fn inherit(&mut self, previous: &Self) {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
         (self.marker, self.columns) = (previous.marker.clone(), previous.columns.clone());

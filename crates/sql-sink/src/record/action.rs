@@ -12,7 +12,8 @@ use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 /// Marks as missing the column values that the `hw.states` header lists as unchanged or
 /// unavailable. The record holds only a placeholder or filler for such a value.
 ///
-/// The header lists a column once for each row image that lacks it, without naming the image.
+/// The header does not say whether the old or the new row lacks a value. It lists the column twice
+/// if both do.
 pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
     let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
     let is_placeholder = |cell: &Cell| cell.text().is_some_and(|it| it == placeholder || it == hex);

@@ -1,4 +1,5 @@
-//! Chooses the reader of a record, and applies the write mode to what it read.
+//! Decodes a record with the reader for its format, and converts the result to a change under
+//! `write.mode`.
 
 use std::borrow::Cow;
 use std::sync::Arc;

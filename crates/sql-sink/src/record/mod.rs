@@ -95,7 +95,7 @@ impl Action {
 pub(crate) struct Change {
     pub(crate) shape: Arc<Shape>,
     pub(crate) action: Action,
-    /// Whether the source announced that the new row lacks a value.
+    /// Whether the new row lacks a value that the source marked as unchanged or unavailable.
     pub(crate) is_partial: bool,
 }
 

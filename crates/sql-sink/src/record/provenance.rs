@@ -1,4 +1,5 @@
-//! The table and the log position from which a record came, as far as they can identify a server.
+//! The source table and log position of a record. They are used to detect a target that is the
+//! record's source.
 
 use super::TableName;
 use crate::types::{Engine, Origin};

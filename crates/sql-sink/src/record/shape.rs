@@ -1,4 +1,4 @@
-//! The columns and the key that a kind of record needs in the target.
+//! Shapes: the target table, columns and key that one version of a source table needs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +46,8 @@ pub(crate) struct Shape {
     /// An ID that distinguishes this shape from all others in the process.
     pub(crate) id: u64,
     pub(crate) table: TableName,
-    /// The source and its table, if records name them.
+    /// The source connector's `topic.prefix` and the source table's full name, if the records have
+    /// them.
     pub(crate) source: Option<(String, String)>,
     /// The origin of the first record that had this shape.
     pub(crate) provenance: Option<Provenance>,
@@ -54,7 +55,8 @@ pub(crate) struct Shape {
     pub(crate) columns: Vec<ShapeColumn>,
     /// The indexes of the target's key columns.
     pub(crate) key: Vec<usize>,
-    /// Whether the columns are the table's real ones, so that the table may be created from them.
+    /// Whether the shape has all of the source table's columns, so that the target table may be
+    /// created from it. A tombstone has only the key.
     pub(crate) is_complete: bool,
     /// Whether the types are those of the source's columns. Otherwise text can stand for any type.
     pub(crate) is_described: bool,
@@ -233,7 +235,8 @@ impl Shape {
         vec![Cell::Missing; self.columns.len()]
     }
 
-    /// Returns the column of a field, or `None` if it is left out. Trying `guess` first saves a lookup.
+    /// Returns the index of a field's column, or `None` if a field list excludes the field. `guess`
+    /// is the likely index, which saves a hash lookup.
     pub(super) fn column_of(&self, field: &str, guess: usize) -> Result<Option<usize>> {
         if self.fields.get(guess).is_some_and(|name| name == field) {
             return Ok(Some(guess));

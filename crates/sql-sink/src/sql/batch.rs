@@ -1,8 +1,9 @@
 //! Groups changes into steps, each of which is one kind of statement for several rows.
 //!
-//! A change may join an earlier step only if nothing in between can depend on it. Tables with
-//! foreign keys or triggers keep their order among each other. Other tables keep their own order,
-//! and where rows are independent only the order of each key. A step never has one key twice.
+//! A change joins an earlier step only if no change in between can depend on it. Changes to tables
+//! with foreign keys or triggers are never reordered. Changes to any other table can pass those of
+//! other tables, and if the table's rows are independent, also those of other keys. A step never
+//! has the same key twice.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -59,9 +60,8 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the quoted names of the columns that the change's old row lacks. If several target
-    /// rows match the old row but differ in these columns, the change is ambiguous and applies to
-    /// none.
+    /// Returns the quoted names of the columns that cannot be used to find the old row, because the
+    /// record lacks them. If the matching rows differ in these columns, no row is changed.
     pub(super) fn unmatched(&self) -> Vec<&str> {
         let matched = self.matched();
         let lacking = (0..self.binding.shape.columns.len()).filter(|at| !matched.contains(at));

@@ -28,11 +28,12 @@ const MOVING: &str = "highwater_moving";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Count {
     Ignored,
-    /// Each counted row was inserted without some of its values.
+    /// The count is the number of rows that were inserted without some of their values.
     Incomplete,
     /// Zero means that the row of a table without a key was not found.
     Found,
-    /// Each counted row was removed because another row takes its key.
+    /// The count is the number of rows that were deleted because a key change moves another row to
+    /// their key.
     Displaced,
 }
 

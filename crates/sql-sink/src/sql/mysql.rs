@@ -123,9 +123,9 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     statements
 }
 
-/// Returns MySQL's `ON DUPLICATE KEY` clause. MySQL applies it to a conflict in any unique index,
-/// even under a case-insensitive collation. If the conflicting row has another key, a subquery of
-/// two rows makes the statement fail instead.
+/// Returns the `ON DUPLICATE KEY` clause of an upsert. MySQL would also update a row that conflicts
+/// in another unique index, or only under a case-insensitive collation. In that case the clause
+/// forces error 1242 with a subquery that returns two rows.
 fn on_duplicate(step: &Step<'_>) -> String {
     let (key, quoted) = (&step.binding.shape.key, |at: usize| step.binding.quoted(at));
     let is_same = join(key, " AND ", |at| {

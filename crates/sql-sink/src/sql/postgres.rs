@@ -5,8 +5,8 @@ use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
 use crate::record::Row;
 use crate::types::Engine;
 
-/// The parameters of a statement, under the alias `s`. `n3` is column 3 of the new row, and `o3` of
-/// the old row.
+/// The array parameters of a statement, which it reads as a table named `s`. In that table, `n3` is
+/// column 3 of the new row, and `o3` is column 3 of the old row.
 struct Source<'s, 'a> {
     step: &'s Step<'a>,
     old: &'s [usize],
@@ -87,7 +87,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     };
     statements.extend(listing(step));
     if let Some(keys) = keys.filter(|_| !key.is_empty()) {
-        // The hashes come first, so that the planner has no join with them to choose.
+        // The hashes are computed into an array first, because the planner could choose a slow
+        // join.
         let hashes = format!(
             "SELECT {} FROM {table} t, {} WHERE {}",
             keys.hash,

@@ -1,4 +1,4 @@
-//! Finds the rows that a snapshot did not mention.
+//! Finds the target rows that a complete snapshot did not contain, so that they can be deleted.
 //!
 //! When a snapshot begins, the hash of each row's key is stored in a table. Every write removes its
 //! hash, and the end of the snapshot deletes the rows whose hashes remain. The target computes each

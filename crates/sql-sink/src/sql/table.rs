@@ -1,4 +1,5 @@
-//! Compares the shape of records with the target's table, and writes the DDL that closes the gap.
+//! Compares the columns of records with those of the target's table, and writes the DDL that
+//! creates or extends the table.
 
 use std::sync::Arc;
 

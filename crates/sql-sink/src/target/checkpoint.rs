@@ -53,7 +53,8 @@ pub(crate) struct Checkpoint {
     /// The fencing epoch. It increases whenever a task claims the partition, and only that task can
     /// store the checkpoint.
     epoch: i64,
-    /// The stored number of commits. It reveals a target that was restored under a running task.
+    /// The number of times that this checkpoint was committed. A different number in the target
+    /// means that the target was restored from a backup.
     pub(crate) commits: i64,
 }
 
@@ -229,7 +230,8 @@ impl Target {
         self.execute("BEGIN").await?;
         // A running snapshot may now miss records, so it must not delete rows.
         self.void_snapshots().await?;
-        // A reset starts over with the tables that exist, but a defect lasts until a snapshot.
+        // A reset forgets which tables were written, but keeps the warnings about incomplete
+        // copies.
         if wanted.values().any(Option::is_none) {
             self.execute(format!(
                 "DELETE FROM {TABLES} WHERE connector = {} AND (source_table <> '' OR source_name LIKE '%\"defect\":null%')",
@@ -248,9 +250,9 @@ impl Target {
         self.note_skipped_records().await
     }
 
-    /// Registers a table's source, and rejects a second source, because a truncate or a snapshot of
-    /// one source would delete the other's rows. Another connector may copy the same table from a
-    /// new trail.
+    /// Records which source table a target table copies. A second source table is rejected, because
+    /// a truncate or a snapshot of one would delete the other's rows. Another connector may copy
+    /// the same source table.
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,

@@ -1,7 +1,7 @@
 //! Removes rows that the source did not delete, without changing any other table (rule R11).
 //!
-//! No catalog says what a trigger writes, so the session's own counters are compared before and
-//! after the statements. The caller's transaction must be open.
+//! The catalog does not show which tables a trigger writes. So the session's counters of changed
+//! rows are compared before and after the statements. The caller's transaction must be open.
 
 use std::collections::BTreeMap;
 
@@ -85,8 +85,8 @@ const ENABLED: &str =
     "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
 
 /// A query for the number of rows that this transaction has changed in each table. The tables being
-/// cleaned up have an empty name. TRUNCATE and writes to a foreign table are not counted, so their
-/// locks stand in for them.
+/// cleaned up are summed under an empty name. PostgreSQL does not count a TRUNCATE or writes to a
+/// foreign table, so the query lists the locks that they take.
 const CHANGED_ROWS: &str =
     "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
             ELSE coalesce(pg_partition_root(relid), relid::regclass)::text END,
@@ -99,8 +99,8 @@ const CHANGED_ROWS: &str =
     WHERE pid = pg_backend_pid() AND relpersistence <> 't'
         AND (relkind::text, mode) IN (('r', 'AccessExclusiveLock'), ('f', 'RowExclusiveLock'))";
 
-/// Reads the session's counts of write statements. MySQL includes those of triggers, and a trigger
-/// cannot write its own table.
+/// A query for the session's counts of write statements, which include those that triggers run. A
+/// MySQL trigger cannot write its own table, so any extra statement wrote another table.
 const WRITES: &str =
     "SHOW SESSION STATUS WHERE Variable_name IN ('Com_insert', 'Com_insert_select', 'Com_update',
     'Com_update_multi', 'Com_delete', 'Com_delete_multi', 'Com_replace', 'Com_replace_select')";

@@ -29,7 +29,7 @@ pub(crate) enum Defect {
 /// The target tables that differ from their source, each with the reason.
 pub(crate) type Defects = BTreeMap<String, Defect>;
 
-/// The state of a running snapshot from which the table has received every row so far.
+/// The progress of a running snapshot, as long as none of its rows has been skipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Snapshot {
@@ -41,7 +41,7 @@ enum Snapshot {
 /// An event that changes the state of a table's copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
-    /// The sink writes the table without listing its source.
+    /// The sink has written the table, and its settings register no source table for it.
     Written,
     /// The table was written before, and does not exist.
     Missing,
@@ -198,7 +198,8 @@ impl Target {
         self.replace_state(&to.to_string(), &empty, &CopyState { source, ..state }).await
     }
 
-    /// Keeps the running snapshots of all tables from counting as complete.
+    /// Marks the running snapshots of all tables as incomplete, so that their ends clear no
+    /// warning.
     pub(super) async fn note_skipped_records(&mut self) -> Result<()> {
         for (table, old) in self.copy_states("source_name NOT LIKE '%\"snapshot\":null%'").await? {
             self.replace_state(&table, &old, &old.clone().after(CopyEvent::Skipped)).await?;

@@ -35,11 +35,11 @@ enum Session {
 pub(crate) struct Target {
     session: Session,
     connector: String,
-    /// The name of this connection in the checkpoints that it owns, so that a successor can
-    /// terminate the connection.
+    /// A unique name for this connection. It is stored with each checkpoint, so that the next task
+    /// for the partition can find and terminate the connection.
     owner: String,
-    /// True if a table's reason for differing from its source has changed since the writer last
-    /// reported those reasons.
+    /// True if the list of incomplete copies has changed since the writer last published it in the
+    /// status.
     pub(crate) has_new_defects: bool,
 }
 

@@ -216,7 +216,8 @@ fn first<const N: usize>(rows: Rows) -> Option<[String; N]> {
     rows.into_iter().next()?.try_into().ok()
 }
 
-/// Returns a query for the tables that no longer are as described.
+/// Returns a query for the tables whose inheritance has changed since they were described. With
+/// `checks_links`, it also finds those that have gained a foreign key or trigger.
 pub(super) fn changed_tables(tables: &[&Table], checks_links: bool) -> String {
     let row = |table: &&Table| {
         let name = literal(&Engine::Postgres.qualified(&table.name));

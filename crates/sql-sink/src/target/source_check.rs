@@ -1,7 +1,8 @@
 //! Recognises a target table that is the source table of its records.
 //!
-//! Records carry no server identity, and a copy on another server often has the source's names. So
-//! equal names count only together with signs that the target's own log produced the record.
+//! Records do not identify their server, and a copy on another server often has the source's names.
+//! So a table counts as the source only if the record also appears to come from the target's own
+//! log.
 
 use highwater_connector::{ConnectorError, Retry};
 
@@ -15,8 +16,8 @@ use crate::types::Engine;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Likeness {
     OtherServer,
-    /// The server looks like the source, but the table is empty. A table that had produced a row
-    /// would not be empty.
+    /// The server looks like the source, but the table is empty. If a record has a row, its source
+    /// table cannot be this one.
     Empty,
     Source,
 }

@@ -1,4 +1,5 @@
-//! Checks the limits that a target's declaration has, and its [`SqlType`](super::SqlType) does not express.
+//! Checks values against column limits that [`SqlType`](super::SqlType) does not express, such as
+//! those of `name`, `money` and `interval day`.
 
 use super::fit::{ROUNDED, fit_fraction, scale, significant};
 use super::parse::split;

@@ -37,8 +37,8 @@ impl From<Engine> for Origin {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ColumnType {
     pub(crate) kind: T,
-    /// The declaration for a target of the source's engine. It is safe to put into a statement,
-    /// because it consists of known words and numbers.
+    /// The source's own type name, which a target of the same engine can use. It is safe to put
+    /// into a statement, because it consists of known words and numbers.
     pub(crate) native: Option<(Engine, String)>,
 }
 

@@ -28,8 +28,8 @@ pub(super) struct Applier {
     context: Arc<dyn SinkContext>,
     pub(super) target: Target,
     pub(super) tables: Tables,
-    /// Whether each table's snapshot has stored keys, by table ID. This cache is cleared after a
-    /// rollback.
+    /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
+    /// This cache is cleared after a rollback.
     snapshots: HashMap<i64, bool>,
     /// The counts of the open transaction.
     pub(super) counts: Counts,
@@ -193,7 +193,8 @@ impl Applier {
             let (start, entries) = (range.start, &batch[range.clone()]);
             match self.attempt(entries).await {
                 Ok(()) => {}
-                // Halving ends at single statements in the source's order, which always are valid.
+                // Splitting a failed group finds the bad record. It also ends in the source's order
+                // of statements, in case grouping caused the error.
                 Err(error)
                     if error.retry == Retry::Never
                         && entries.len() > 1
@@ -398,7 +399,8 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
     Some(Box::new(ConnectorError { remedy, ..bad_record(what) }))
 }
 
-/// Changes the code of an error that concerns no single record, so that it cannot be skipped.
+/// Turns a bad-record error into a table error, which `errors.tolerance` cannot skip. It is for
+/// failures that no single record caused.
 pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
     ConnectorError {
         code: if error.code == code::RECORD { code::TABLE } else { error.code },

@@ -217,8 +217,8 @@ impl Applier {
             && occupant.is_some_and(is_alive)
     }
 
-    /// Sets aside the copy that has the name of the record's shape. Returns a table of that name
-    /// which is no copy, and so stays.
+    /// Frees the record's table name by renaming the copy that has it. If the table of that name is
+    /// not a copy, it is left alone and returned.
     async fn vacate(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -259,8 +259,9 @@ impl Applier {
         )
     }
 
-    /// Returns a new mapping under the name of the record's shape, or `None` if that table merges
-    /// several source tables. `previous` is the mapping under a name that the sink does not change.
+    /// Creates the mapping for a table under the record's name. Returns `None` if another source
+    /// table is written to that name too. `previous` is the table's mapping under an earlier name,
+    /// whose target table stays as it is.
     pub(super) async fn claim_name(
         &mut self,
         subject: Subject<'_>,

@@ -33,7 +33,7 @@ pub(super) enum Placement {
     Due,
     /// The record has no effect, because its table is gone.
     Nowhere,
-    /// The record's own names count.
+    /// The table and its columns are found by the record's names, without ids.
     ByName(Arc<Shape>),
     Mapped {
         /// The record's shape, or for a partition that of its partitioned table.
@@ -45,7 +45,7 @@ pub(super) enum Placement {
     },
 }
 
-/// A record whose table has ids.
+/// The record that is being placed, with the ids of its table.
 #[derive(Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) shape: &'a Arc<Shape>,
@@ -316,7 +316,8 @@ impl Applier {
         not_defined(error, &all.join("; "))
     }
 
-    /// Stores a mapping if it has changed, and reports or clears the values that it lacks.
+    /// Stores a mapping if it has changed. If its `unfilled` list has grown or become empty, the
+    /// copy's warning is raised or cleared.
     pub(super) async fn store(&mut self, mapping: &Mapping) -> Result<()> {
         let old = self.mappings.get(&mapping.id);
         if old == Some(mapping) {
@@ -340,7 +341,8 @@ impl Applier {
     }
 }
 
-/// Returns the placement in a table that is ready. A passive record leaves the mapping as it is.
+/// Returns the placement in a table that needs no further step. With `is_passive`, the record's
+/// description may be outdated, so the mapping does not record it as applied.
 fn mapped(
     Subject { shape, identity, action, .. }: Subject<'_>,
     mut mapping: Mapping,

@@ -9,9 +9,9 @@ use super::Entry;
 use crate::error::{bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
-/// Merges the delete and the create of a key change if the create lacks a column value. Such a
-/// create is a bad record unless its delete directly precedes it: the old row may be gone, or may
-/// still lack earlier changes from its own partition.
+/// Merges a key change into one update if its create lacks a column value, which only the old row
+/// can supply. If the delete does not directly precede the create, the old row may be gone or
+/// outdated, so the create is a bad record.
 pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
@@ -62,7 +62,8 @@ pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     }
 }
 
-/// Cancels the delete of a key change, and returns its key as a row of `shape`.
+/// Removes the delete of key change `id` from the preceding entries, and returns the deleted key as
+/// a row of `shape`.
 fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     let is_part = |it: &&mut Entry| it.key_change.as_deref() == Some(id);
     let is_same = |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;

@@ -26,7 +26,7 @@ pub(crate) use task::SqlSinkTask;
 use crate::record::{Action, Change, Shape};
 use crate::sql::Binding;
 
-/// A record on its way to the target.
+/// A queued record, with its decoded change and its place in the source transaction.
 struct Entry {
     record: LogRecord,
     hw: Option<Hw>,
@@ -86,8 +86,8 @@ impl Entry {
         Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
     }
 
-    /// Returns true for a delete that the source's database did not run: the first part of a key
-    /// change or of an update, or a snapshot's tombstone.
+    /// Returns true for a delete that no DELETE statement in the source caused: the first half of a
+    /// key change or of an update, or a tombstone that a snapshot wrote for a vanished row.
     fn is_cleanup(&self) -> bool {
         let is_snapshot_tombstone = || {
             self.record.value.is_none()
@@ -98,8 +98,9 @@ impl Entry {
             && (self.key_change.is_some() || self.is_replaced || is_snapshot_tombstone())
     }
 
-    /// Returns true if a batch should not end here. The tables of one TRUNCATE may refer to each
-    /// other, and the parts of a key change become one update.
+    /// Returns true if this entry must be in the same batch as the next one. The tables of one
+    /// TRUNCATE may have foreign keys to each other, and the delete and create of a key change
+    /// become one update.
     fn needs_next(&self) -> bool {
         match self.change.as_ref().map(|change| &change.action) {
             Some(Action::Truncate) => true,

@@ -1,5 +1,5 @@
-//! Follows one partition: records that were applied before, repeats from the source, and the ends
-//! of source transactions.
+//! Tracks one topic partition. It detects records that were already applied, duplicates from the
+//! source, and the ends of source transactions.
 
 use bytes::Bytes;
 use highwater_cdc::decode::{DedupState, Overlap};
@@ -67,7 +67,8 @@ impl PartitionState {
         self.marks.generation != Some(hw.generation)
     }
 
-    /// Moves past a new record. Returns true if it ends an open transaction whose last record is missing.
+    /// Updates the state for a new record. Returns true if the record begins a new transaction
+    /// although the previous one's last record never arrived.
     pub(super) fn advance(&mut self, hw: &Hw, is_trail: bool) -> bool {
         let is_other =
             self.starts_generation(hw) || hw.lane.is_some() && self.marks.within(hw).is_none();

@@ -33,8 +33,8 @@ pub(super) struct Progress {
     pub(super) transactions: u64,
     /// The number of batches that were written into a transaction which stayed open.
     pub(super) batches: u64,
-    /// The number of entries that the writer has finished with, or holds until their transaction is
-    /// complete.
+    /// The number of queued entries that the writer has either written, or buffered until their
+    /// source transaction is complete.
     pub(super) handled: u64,
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,

@@ -15,17 +15,18 @@ const SAVE: &str = "SAVEPOINT batch";
 const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
 const RELEASE: &str = "RELEASE SAVEPOINT batch";
 
-/// Statements, and the table of each.
+/// The statements for a group of row changes. `tables` has the target table of each statement.
 #[derive(Default)]
 struct Plan<'a> {
     statements: Vec<Statement<'a>>,
     tables: Vec<&'a Binding>,
-    /// True if every statement is a clean-up, which removes rows that the source did not delete
-    /// itself. Otherwise the only clean-up is the removal of a row whose key another row takes.
+    /// True if every statement removes rows that the source did not delete itself. Such statements
+    /// must not cascade to other tables.
     is_cleanup: bool,
 }
 
-/// Returns true if the entry leaves the target without something that the source has.
+/// Returns true if applying the entry leaves the target without a value or a cascaded update that
+/// the source has.
 fn is_incomplete(entry: &Entry) -> bool {
     let (Some(change), Some(binding)) = (&entry.change, &entry.binding) else { return false };
     let Change { shape, action, is_partial } = change;
@@ -97,7 +98,8 @@ impl Applier {
         plan.statements.remove(0);
         plan.statements.truncate(count);
         let changed: Vec<_> = changed?.into_iter().skip(1).collect();
-        // A displaced row is rare, so the statements first run without the guard of a clean-up.
+        // A key change rarely has to remove another row, so the check for cascades runs only when
+        // one did.
         if plan.statements.iter().zip(&changed).any(|(it, rows)| displaces(it) && *rows > 0) {
             self.target.execute(UNDO).await?;
             return self.run_guarded(plan).await;
@@ -121,8 +123,9 @@ impl Applier {
         self.target.execute(RELEASE).await.map(|_| changed)
     }
 
-    /// Checks the facts about tables on which the steps relied. It runs after their statements, whose
-    /// locks keep a foreign key from being added unnoticed.
+    /// Checks that the tables have gained no foreign key, trigger or inheriting table, which would
+    /// make the grouped statements unsafe. It runs after the statements, because their locks block
+    /// any later addition.
     async fn check_assumptions(&mut self, steps: &[Step<'_>]) -> Result<()> {
         let may_be_reordered = steps.len() > 1 && steps.iter().any(|step| step.rows.len() > 1);
         let checks_links = may_be_reordered && steps.iter().any(Step::may_cascade);

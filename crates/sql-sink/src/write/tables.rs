@@ -1,4 +1,5 @@
-//! Finds the table of each shape, and creates or alters it where the settings allow that.
+//! Finds the target table of each record, and creates it or adds columns if the settings allow
+//! that.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -189,7 +190,8 @@ impl Applier {
         Ok(Some(table))
     }
 
-    /// Stores what a restart could not tell from a table that exists.
+    /// Records that the sink creates the table. This comes first, because after a crash the table
+    /// would look like one that the user created.
     async fn before_creation(
         &mut self,
         shape: &Shape,

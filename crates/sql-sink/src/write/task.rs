@@ -28,10 +28,12 @@ use crate::target::{Checkpoints, Target};
 const PUT_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Minimum size that a record counts for in the queue, which bounds the number of small records.
+/// Minimum number of bytes that a record occupies in the queue. It limits how many small records
+/// can be queued.
 const MIN_RECORD_BYTES: usize = 256;
 
-/// A running writer and the state of its partitions.
+/// A running writer, its queue, and the state of the assigned partitions. A failure or a rebalance
+/// ends the run.
 struct Run {
     queue: mpsc::UnboundedSender<Parcel>,
     /// The free space in the queue, with one permit per byte.
@@ -42,11 +44,12 @@ struct Run {
     /// The number of partitions that are inside a source transaction. Nothing commits while this is
     /// above zero.
     open: usize,
-    /// The partition whose last record is the delete of a key change, and whether a flush has seen it.
-    /// The delete waits for the create, which may be in another partition.
+    /// The partition whose last record is the delete of a key change. The commit is delayed so that
+    /// the matching create can be applied with the delete. The flag is set by the first offset
+    /// flush, and the second flush ends the delay.
     held: Option<(TopicPartition, bool)>,
-    /// Whether the worker has records that did not fit into the queue. The create of a held key
-    /// change may be among them.
+    /// Whether the worker has records that did not fit into the queue. They may include the create
+    /// that `held` waits for, so the delay continues.
     has_backlog: bool,
 }
 
@@ -60,7 +63,7 @@ impl Drop for Run {
 pub(crate) struct SqlSinkTask {
     settings: Arc<Settings>,
     context: Option<Arc<dyn SinkContext>>,
-    /// A connection that no writer has yet.
+    /// The connection that `start` opened, until `open` passes it to a writer.
     target: Option<Target>,
     run: Option<Run>,
     progress: watch::Sender<Progress>,
@@ -133,7 +136,8 @@ impl SqlSinkTask {
             // Table versions can start again.
             self.decoder = Decoder::default();
         }
-        // Even a record that was applied tells the decoder the table of the next tombstone.
+        // Records that were already applied are decoded too, because a tombstone takes its table
+        // from the previous record.
         let is_echo = original.value.is_none()
             && state.deleted_key.is_some()
             && state.deleted_key == original.key;
@@ -288,7 +292,8 @@ impl SinkTask for SqlSinkTask {
 
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets> {
         let Some(run) = &mut self.run else { return Ok(SinkOffsets::new()) };
-        // The checkpoint passes markers too, or their deletion by retention would look like a loss.
+        // The checkpoint also advances past Kafka's transaction markers. Otherwise their deletion
+        // by retention would look like lost records.
         let mut entries = Vec::new();
         if !run.has_backlog
             && let Some((partition, _)) =

@@ -21,7 +21,8 @@ pub(super) const BATCH_BYTES: usize = 4 << 20;
 /// The longest time that a target transaction keeps its locks while no record arrives.
 const OPEN_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The interval at which an idle writer looks for a target that is gone or was restored.
+/// The interval at which an idle writer checks that the target is reachable and still has its
+/// checkpoint.
 const IDLE_CHECK: Duration = Duration::from_secs(5);
 
 /// The number of attempts at a transaction that meets deadlocks, before the task restarts with a
@@ -152,8 +153,8 @@ impl Writer {
         end.map_or(0, |end| end + 1)
     }
 
-    /// Reads and reports the tables that are recorded as differing from their source. Another task
-    /// or an operator may have changed those records too.
+    /// Reads the list of incomplete copies from the target, and publishes it in the status. Another
+    /// task or an operator may have changed the list.
     async fn report_defects(&mut self) -> Result<()> {
         self.applier.target.has_new_defects = false;
         let defects = self.applier.target.defects().await?;
