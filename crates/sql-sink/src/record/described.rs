@@ -87,7 +87,8 @@ impl Described<'_> {
             self.has_rows || origin != Some(Origin::Oracle) || !fields.key.is_empty();
         // A history table has the columns of every version, so its names cannot be wrong.
         if settings.write_mode != WriteMode::History || settings.evolution == Evolution::Follow {
-            fields.identity = Identity::of(description, generation, *is_trail);
+            let server = self.source.name.as_deref().unwrap_or_default();
+            fields.identity = Identity::of(description, server, generation, *is_trail);
         }
         let root = self.root(description, &fields)?;
         fields.identity.iter_mut().for_each(|identity| identity.root.clone_from(&root));
@@ -100,7 +101,8 @@ impl Described<'_> {
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {
             return Ok(None);
         };
-        let Some(root_id) = root.id.clone().filter(|_| self.is_trail) else { return Ok(None) };
+        let Some(root_id) = root.id.as_ref().filter(|_| self.is_trail) else { return Ok(None) };
+        let root_id = identity.scoped(root_id);
         let own = Shape::new(self.settings, self.topic, fields.clone())?;
         let column = |name: &str| {
             let column = &own.columns[own.fields.iter().position(|field| field == name)?];

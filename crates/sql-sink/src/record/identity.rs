@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Bounds, Column, Limit, Parent, TableDescription, TableIdentity};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use super::{Shape, TableName};
 use crate::types::SqlType;
@@ -15,7 +16,10 @@ pub(crate) const SOURCE_PARTITION: &str = "__source_partition";
 /// The facts by which the sink follows a source table through schema changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identity {
+    /// The table's id, as [`Self::scoped`] returns it.
     pub(crate) table_id: String,
+    /// A hash of the source connector's `topic.prefix`.
+    pub(crate) scope: String,
     /// The number that orders the descriptions of this table id.
     pub(crate) revision: u32,
     /// The source's generation. A source can choose other ids in a new generation.
@@ -45,13 +49,14 @@ impl Identity {
     /// Reads a description's identity. Returns `None` if the description has no ids.
     pub(super) fn of(
         description: &TableDescription,
+        server: &str,
         generation: &str,
         is_trail: bool,
     ) -> Option<Self> {
         let TableIdentity { id, revision, dropped_columns, hidden, is_dropped, .. } =
             &description.identity;
-        Some(Self {
-            table_id: id.clone()?,
+        let identity = Self {
+            scope: base16ct::lower::encode_string(&Sha256::digest(server)[..4]),
             revision: *revision,
             generation: generation.to_owned(),
             is_trail,
@@ -59,7 +64,13 @@ impl Identity {
             excluded: hidden.iter().filter_map(|column| column.id.clone()).collect(),
             is_dropped: *is_dropped,
             ..Self::default()
-        })
+        };
+        Some(Self { table_id: identity.scoped(id.as_ref()?), ..identity })
+    }
+
+    /// Makes a table id unique in the sink, which may read one table through two source connectors.
+    pub(crate) fn scoped(&self, id: &str) -> String {
+        format!("{id}@{}", self.scope)
     }
 
     /// Adds the facts that only a `ddl` record has.
@@ -76,7 +87,9 @@ impl Identity {
                 SchemaAction::PartitionDetached { parents } if change.columns.is_empty() => {
                     self.former_parents = Some(parents.clone());
                 }
-                SchemaAction::TableReplaced { id } => self.replaces.clone_from(id),
+                SchemaAction::TableReplaced { id } => {
+                    self.replaces = id.as_ref().map(|id| self.scoped(id))
+                }
                 SchemaAction::ColumnRemoved { id, reason: RemovalReason::Excluded, .. } => {
                     self.excluded.extend(id.clone());
                 }

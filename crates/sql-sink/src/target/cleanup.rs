@@ -220,9 +220,10 @@ impl Target {
         });
         // A lock that the transaction already holds cannot show that a trigger or rule took it again.
         let holds_lock = before.keys().any(|name| name.starts_with("lock on "));
+        // A statement-level trigger also fires if no row is removed.
         let is_unmeasured =
-            |link: &&Link| link.is_unmeasured || holds_lock && link.reaches.is_empty();
-        let unmeasured = links.iter().find(is_unmeasured).filter(|_| rows > 0);
+            |link: &&Link| link.is_unmeasured && rows > 0 || holds_lock && link.reaches.is_empty();
+        let unmeasured = links.iter().find(is_unmeasured);
         let measured = links.iter().find(|link| changed.contains_key(&link.reaches));
         let indirect = || links.iter().find(|link| link.reaches.is_empty()).or(links.first());
         match measured.or_else(indirect).filter(|_| !changed.is_empty()).or(unmeasured) {

@@ -276,9 +276,18 @@ impl Applier {
             self.vacate(subject).await?;
         } else if let Some(mut other) = self.occupant(&shape.table, &identity.table_id) {
             if !other.is_dropped && other.origin != shape.source {
-                // If the settings forbid the merge, the table's reservation stops the task.
-                other.is_shared = !self.settings.deletes_rows();
-                return self.store(&other).await.map(|()| None);
+                if !self.settings.deletes_rows() {
+                    other.is_shared = true;
+                    self.store(&other).await?;
+                    if previous.is_some() {
+                        self.store(&Mapping { is_shared: true, ..mapping }).await?;
+                    }
+                    return Ok(None);
+                }
+                // Registering the second source table stops the task, unless the operator has released the name.
+                if self.target.remembers(&shape.table).await? {
+                    return Ok(None);
+                }
             }
             mapping.inherit(&other);
             lacks_rows |= !other.is_dropped;

@@ -26,7 +26,7 @@ impl Applier {
                 _ if parents.is_empty() => Ok(Some(Placement::Nowhere)),
                 Mode::Probe => Ok(Some(Placement::Due)),
                 Mode::Change => {
-                    self.remove_by_bounds(shape, parents).await.map(|()| Some(Placement::Nowhere))
+                    self.remove_by_bounds(subject, parents).await.map(|()| Some(Placement::Nowhere))
                 }
             };
         }
@@ -189,8 +189,13 @@ impl Applier {
     }
 
     /// Removes the rows of a partition whose records carry the name of its partitioned table.
-    async fn remove_by_bounds(&mut self, shape: &Shape, parents: &[Parent]) -> Result<()> {
-        let root_id = parents.last().and_then(|root| root.id.clone()).unwrap_or_default();
+    async fn remove_by_bounds(
+        &mut self,
+        Subject { shape, identity, .. }: Subject<'_>,
+        parents: &[Parent],
+    ) -> Result<()> {
+        let root_id = parents.last().and_then(|root| root.id.as_deref()).unwrap_or_default();
+        let root_id = identity.scoped(root_id);
         let Some(root) = self.mapping(&root_id).await? else { return Ok(()) };
         let Some(table) = self.target.describe(&root.table).await? else { return Ok(()) };
         let (engine, keeps_case) = (self.settings.engine(), self.settings.keeps_case);

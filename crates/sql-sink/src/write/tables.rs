@@ -65,8 +65,12 @@ impl Applier {
             return Ok(Destination::Table(Arc::clone(binding)));
         }
         let (engine, action) = (self.settings.engine(), &change.action);
-        if change.shape.identity.as_ref().is_none_or(|identity| !identity.is_dropped) {
-            check_names(engine, &change.shape)?;
+        match &change.shape.identity {
+            Some(identity) if identity.is_dropped => {}
+            Some(identity) if self.follows_tables(identity) => {
+                check_names(engine, identity.root.as_ref().unwrap_or(&change.shape))?
+            }
+            _ => check_names(engine, &change.shape)?,
         }
         let (wanted, shape, mut mapping) = match self.place(change, mode).await? {
             Placement::Due => return Ok(Destination::Due),
