@@ -20,7 +20,7 @@ impl Applier {
         &mut self,
         subject: Subject<'_>,
     ) -> Result<Option<Placement>> {
-        let Subject { shape, identity, mode, .. } = subject;
+        let Subject { identity, mode, .. } = subject;
         if let Some(parents) = &identity.former_parents {
             return match mode {
                 _ if parents.is_empty() => Ok(Some(Placement::Nowhere)),
