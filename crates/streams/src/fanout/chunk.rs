@@ -82,9 +82,12 @@ impl ReadState {
             }
             match self.processor.take(record, batch)? {
                 Outcome::NeedsTable(needed) => self.describe(&needed, batch).await?,
+                Outcome::NeedsAliases(missing) => {
+                    self.processor.context().load_aliases(&missing).await?
+                }
                 Outcome::NeedsOverlap(from) => self.read_back(record.offset, from).await?,
                 Outcome::NeedsEnd(mut extent) => {
-                    self.processor.extend(&mut extent, behind)?;
+                    self.extend(&mut extent, behind).await?;
                     // Send the records before this transaction now, instead of waiting for its end.
                     if extent.is_open() && last.is_some() {
                         break;
@@ -101,6 +104,14 @@ impl ReadState {
         self.pos = self.processor.pos_behind(last);
         if let Some(next) = rest.first() {
             self.cursor.go_back(last, next.offset);
+        }
+        Ok(())
+    }
+
+    /// Searches `records` for the end of a transaction, and loads the aliases that they need.
+    async fn extend(&self, extent: &mut Extent, records: &[ReadRecord]) -> Result<(), CloseReason> {
+        while let Some(missing) = self.processor.extend(extent, records)? {
+            self.processor.context().load_aliases(&missing).await?;
         }
         Ok(())
     }
@@ -123,7 +134,7 @@ impl ReadState {
         while extent.is_open() {
             let reached = extent.reached();
             match timeout_at(deadline, ahead.read()).await {
-                Ok(Ok(records)) => self.processor.extend(&mut extent, &records)?,
+                Ok(Ok(records)) => self.extend(&mut extent, &records).await?,
                 // The main cursor will reach the gap too, and will report it.
                 Err(_) | Ok(Err(Interruption::Purged { .. })) => break,
                 Ok(Err(interruption)) => {

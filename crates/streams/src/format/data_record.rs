@@ -12,15 +12,19 @@ use super::json_writer::{ObjectWriter, write_json, write_quoted, write_text};
 use super::redaction::Redaction;
 use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
+use crate::source::lineage::Aliases;
 use crate::time;
 
 /// Substrings of source type names that identify values of unbounded size, for any source.
 const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
 
+/// The member that holds the structured form of a DDL record.
+pub(super) const SCHEMA_CHANGE: &str = "schema_change";
+
 /// The values that a record truncates, withholds or masks.
 #[derive(Default)]
 struct Omitted {
-    /// Original sizes in bytes of truncated values: `ddl`, and columns by image.
+    /// Original sizes in bytes of truncated values: `ddl`, `schema_change`, and columns by image.
     cut: Map<String, Value>,
     withheld: BTreeSet<String>,
     masked: BTreeSet<String>,
@@ -50,6 +54,8 @@ pub(crate) struct DataRecord<'a> {
     pub(crate) change: &'a ChangeEvent<'a>,
     /// The table description, if the encoding [needs it](Encoding::reads_tables).
     pub(crate) table: Option<&'a TableDescription>,
+    /// The other names of the table and its columns, if the stream has masks or rules.
+    pub(crate) aliases: Option<&'a Aliases>,
     pub(crate) info: TransactionInfo,
     /// The size in bytes to which large values and DDL are truncated so that the record fits.
     pub(crate) longest: Option<u64>,
@@ -185,6 +191,19 @@ impl DataRecord<'_> {
             None => record.raw("ddl", ddl),
         }
         record.optional(Some("ddl_inferred"), envelope.ddl_inferred.then_some(&true));
+        // A stream from release 0.2.0 may have a static field of this name.
+        let is_taken = self.encoding.static_fields.iter().any(|(name, _)| name == SCHEMA_CHANGE);
+        let Some(json) = self.redaction.schema_change(self.change).filter(|_| !is_taken) else {
+            return;
+        };
+        if self.longest.is_some_and(|longest| json.len() as u64 > longest) {
+            omissions
+                .get_or_insert_default()
+                .cut
+                .insert(SCHEMA_CHANGE.to_owned(), json!(json.len()));
+        } else {
+            record.raw(SCHEMA_CHANGE, &json);
+        }
     }
 
     fn write_images(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
@@ -221,7 +240,7 @@ impl DataRecord<'_> {
     }
 
     fn is_redacted(&self) -> bool {
-        self.redaction.covers(self.change.qualified_table())
+        self.redaction.covers(self.change.qualified_table(), self.aliases)
     }
 
     fn write_columns(
@@ -268,7 +287,8 @@ impl DataRecord<'_> {
         omissions: &mut Omissions,
     ) -> Option<usize> {
         let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
-        if let Some(mask) = self.redaction.mask(self.change.qualified_table(), column) {
+        if let Some(mask) = self.redaction.mask(self.change.qualified_table(), self.aliases, column)
+        {
             omissions.get_or_insert_default().masked.insert(column.to_owned());
             out.value(name, &mask.apply(value));
         } else if let Some((beginning, size)) = cut() {

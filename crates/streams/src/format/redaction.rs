@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::SchemaAction;
 use highwater_connector::TableDescription;
 
 use crate::resource::masks::Mask;
+use crate::source::lineage::Aliases;
 
 /// The grants and masks that apply to a connection. The default hides nothing.
 #[derive(Clone, Debug, Default)]
@@ -27,9 +29,9 @@ impl Redaction {
     }
 
     /// Returns true if any column of the table might be withheld or masked.
-    pub(super) fn covers(&self, table: Option<&str>) -> bool {
+    pub(super) fn covers(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
         self.sight.as_ref().is_some_and(|sight| !sight.has_table(table.unwrap_or_default()))
-            || self.masks.iter().any(|mask| mask.covers_table(table))
+            || self.masks.iter().any(|mask| mask.covers_table(table, aliases))
     }
 
     pub(super) fn withholds(&self, table: Option<&str>, column: &str) -> bool {
@@ -39,22 +41,43 @@ impl Redaction {
     }
 
     /// Returns the mask for a column. If several match, the one that reveals the least applies.
-    pub(super) fn mask(&self, table: Option<&str>, column: &str) -> Option<&Mask> {
-        let masks = self
-            .masks
-            .iter()
-            .filter(|it| it.covers_column(table, column) && it.covers_table(table));
+    pub(super) fn mask(
+        &self,
+        table: Option<&str>,
+        aliases: Option<&Aliases>,
+        column: &str,
+    ) -> Option<&Mask> {
+        let masks = self.masks.iter().filter(|mask| mask.covers(table, aliases, column));
         masks.min_by_key(|mask| mask.keep_last)
     }
 
     /// Returns the table description as the client sees it, with masked columns typed as strings.
-    pub(crate) fn describe(&self, table: &Arc<TableDescription>) -> Arc<TableDescription> {
+    pub(crate) fn describe(
+        &self,
+        table: &Arc<TableDescription>,
+        aliases: Option<&Aliases>,
+    ) -> Arc<TableDescription> {
         let mut shown = table.clone();
         for (at, column) in table.columns.iter().enumerate() {
-            if self.mask(Some(&table.table), &column.name).is_some() {
+            if self.mask(Some(&table.table), aliases, &column.name).is_some() {
                 "string".clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
             }
         }
         shown
+    }
+
+    /// Returns a record's schema change as the client sees it. A stream with masks leaves out the
+    /// bounds of partitions, because they are column values.
+    pub(super) fn schema_change(&self, change: &ChangeEvent<'_>) -> Option<String> {
+        if self.masks.is_empty() {
+            return change.envelope.schema_change.map(|json| json.get().to_owned());
+        }
+        let mut shown = change.schema_change().ok()??;
+        let left = shown.actions.iter_mut().filter_map(|action| match action {
+            SchemaAction::PartitionDetached { parents } => Some(parents),
+            _ => None,
+        });
+        left.flatten().chain(&mut shown.parents).for_each(|parent| parent.bounds = None);
+        serde_json::to_string(&shown).ok()
     }
 }

@@ -3,6 +3,7 @@
 use highwater_connector::TableDescription;
 use serde_json::{Map, Value, json};
 
+use super::data_record::SCHEMA_CHANGE;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
@@ -45,6 +46,7 @@ fn object_metadata(stream: &str, encoding: &Encoding) -> Value {
             "key": {"type": "boolean"},
             "ordinal": {"type": "integer"},
             "source_type": {"type": "string"},
+            "id": {"type": "string"},
         },
         "required": ["type", "null", "key"],
     });
@@ -53,6 +55,7 @@ fn object_metadata(stream: &str, encoding: &Encoding) -> Value {
     properties.insert(op_type(encoding), json!({"enum": ["OBJECT_METADATA"]}));
     properties.insert(table.to_owned(), json!({"type": "string"}));
     properties.insert("version".to_owned(), json!({"type": "integer"}));
+    properties.insert("table_id".to_owned(), json!({"type": "string"}));
     let columns = json!({"type": "object", "additionalProperties": column});
     properties.insert("columns".to_owned(), columns);
     let required = json!([op_type(encoding), table, "columns"]);
@@ -63,8 +66,35 @@ fn ddl(stream: &str, encoding: &Encoding) -> Value {
     let mut properties = meta(encoding, &[&encoding.operation_strings.ddl]);
     properties.insert("ddl".to_owned(), json!({"type": ["string", "null"]}));
     properties.insert("ddl_inferred".to_owned(), json!({"type": "boolean"}));
+    properties.insert(SCHEMA_CHANGE.to_owned(), schema_change());
     properties.extend(constants(encoding));
     schema(&format!("{stream}/ddl"), "DDL", properties, json!(["ddl"]))
+}
+
+/// Returns the schema of a DDL record's structured form. Later releases may add actions and members.
+fn schema_change() -> Value {
+    let (text, flag) = (json!({"type": "string"}), json!({"type": "boolean"}));
+    let (id, names) = (json!({"type": ["string", "null"]}), json!({"type": ["string", "array"]}));
+    let list = |required: &[&str], properties: Value| json!({"type": "array", "items": {"type": "object", "properties": properties, "required": required}});
+    let parents = list(&["table"], json!({"table": text, "id": id, "bounds": {"type": "object"}}));
+    let column =
+        json!({"id": id, "name": text, "source_type": text, "nullable": flag, "key": flag});
+    let action = json!({
+        "action": text, "id": id, "name": text, "from": names, "to": names, "source_type": text,
+        "nullable": flag, "reason": text, "parents": parents,
+    });
+    json!({
+        "type": "object",
+        "properties": {
+            "table": text,
+            "table_id": id,
+            "version": {"type": "integer"},
+            "columns": list(&["name", "source_type", "nullable", "key"], column),
+            "parents": parents,
+            "actions": list(&["action"], action),
+        },
+        "required": ["table", "version", "columns", "actions"],
+    })
 }
 
 /// Returns the schema of the records of one table version.

@@ -51,11 +51,13 @@ pub(crate) async fn oldest(
     context: &StreamContext,
     log_start: i64,
 ) -> Result<Option<Edge>, KafkaError> {
-    Ok(first_record(log, &context.source, log_start).await?.and_then(|record| {
-        let mut dedup = DedupState::default();
-        context.advance(&mut dedup, &decode(&record).ok()?);
-        edge(context, &record, &dedup, "earliest")
-    }))
+    let Some(record) = first_record(log, &context.source, log_start).await? else {
+        return Ok(None);
+    };
+    let Ok(change) = decode(&record) else { return Ok(None) };
+    let mut dedup = DedupState::default();
+    context.load_and_advance(&mut dedup, &change).await?;
+    Ok(edge(context, &record, &dedup, "earliest"))
 }
 
 fn edge(
@@ -98,7 +100,7 @@ pub(crate) async fn scan(
             if !dedup.is_duplicate(&change.hw) {
                 transactions.enter(&change.hw, &dedup);
             }
-            context.advance(&mut dedup, &change);
+            context.load_and_advance(&mut dedup, &change).await?;
         }
         last = Some(record);
     }

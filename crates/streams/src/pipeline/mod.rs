@@ -5,4 +5,5 @@ pub(crate) mod bounds;
 mod key_change;
 pub(crate) mod processor;
 pub(crate) mod stream_context;
+pub(crate) mod table_aliases;
 pub(crate) mod transaction;

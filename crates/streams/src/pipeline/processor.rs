@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, Overlap};
-use highwater_connector::{Hw, TableDescription, TableKey};
+use highwater_connector::{Hw, TableDescription, TableKey, schema_topic};
 use highwater_kafka::{ReadRecord, partition_of};
 
 use super::key_change::{Held, Part};
 use super::stream_context::StreamContext;
+use super::table_aliases::MissingAliases;
 use super::transaction::{self, Extent, Transactions};
 use crate::format::batch::{Batch, Sent};
 use crate::format::close_reason::CloseReason;
@@ -34,6 +35,9 @@ pub(crate) enum Outcome {
     /// The table description is needed first. No state changed; offer the record again after
     /// [`Processor::describe`].
     NeedsTable(RequiredTable),
+    /// The other names of the table are needed first. Offer the record again after
+    /// [`StreamContext::load_aliases`].
+    NeedsAliases(MissingAliases),
     /// The end of the record's transaction is needed first. Offer the record again after
     /// [`Processor::learn`].
     NeedsEnd(Extent),
@@ -143,18 +147,22 @@ impl Processor {
         decode(record).map_err(|error| CloseReason::undecodable(&self.context.source, &error))
     }
 
-    /// Searches `records`, which were read ahead, for the end of a transaction.
+    /// Searches `records`, which were read ahead, for the end of a transaction. Stops early if a
+    /// record needs aliases, and returns them. Repeating the search is harmless.
     pub(crate) fn extend(
         &self,
         extent: &mut Extent,
         records: &[ReadRecord],
-    ) -> Result<(), CloseReason> {
+    ) -> Result<Option<MissingAliases>, CloseReason> {
         let mut records = records.iter();
         while let Some(record) = records.next().filter(|_| extent.is_open()) {
             let change = self.decode(record)?;
+            if let Some(missing) = self.context.missing_aliases(&change) {
+                return Ok(Some(missing));
+            }
             extent.take(&change.hw, || self.context.shows(&change));
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Processes the next record of the trail.
@@ -167,6 +175,9 @@ impl Processor {
         out: &mut Batch,
     ) -> Result<Outcome, CloseReason> {
         let change = self.decode(record)?;
+        if let Some(missing) = self.context.missing_aliases(&change) {
+            return Ok(Outcome::NeedsAliases(missing));
+        }
         if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
             return self.show_unordered(record, &change, from, out);
         }
@@ -382,7 +393,18 @@ impl Processor {
         let StreamContext { encoding, redaction, .. } = &*self.context;
         let key = change.table_key().filter(|_| encoding.reads_tables());
         let table = key.and_then(|(table, _)| self.described.get(table)).map(Arc::as_ref);
-        let record = DataRecord { encoding, redaction, change, table, info, longest: None };
+        let aliases = self.context.aliases_of(change);
+        let aliases = aliases.as_deref();
+        // Without its description, a masked column may have a name that no mask matches.
+        if let Some((table, version)) = change.table_key()
+            && aliases.is_none()
+            && !redaction.masks.is_empty()
+        {
+            let topic = schema_topic(change.server().unwrap_or(&self.context.source.topic));
+            return Err(CloseReason::undescribed(table, version, &topic));
+        }
+        let record =
+            DataRecord { encoding, redaction, change, table, aliases, info, longest: None };
         match encoding.max_record_size {
             Some(most) => oversize::add(record, most, sent, out)?,
             None => out.add_change(&change.id, sent, |out, pos| record.write(out, pos)),
@@ -407,7 +429,9 @@ impl Processor {
 
     /// Adds a table description to the batch, before the first row that uses it.
     pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
-        out.add_table(self.context.redaction.describe(table));
+        let aliases = self.context.aliases.as_ref();
+        let aliases = aliases.and_then(|aliases| aliases.of_version((&table.table, table.version)));
+        out.add_table(self.context.redaction.describe(table, aliases.as_deref()));
         self.described.insert(table.table.clone(), Arc::clone(table));
     }
 }

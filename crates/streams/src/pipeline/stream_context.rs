@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, DedupState};
-use highwater_kafka::{ReadRecord, TopicDescription};
+use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::table_aliases::{MissingAliases, TableAliases};
 use crate::format::batch::{Batch, Run};
 use crate::format::redaction::Redaction;
 use crate::position::fingerprint::Fingerprint;
@@ -16,6 +17,7 @@ use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
 use crate::resource::rules::Rules;
 use crate::resource::{BASE, Resource};
+use crate::source::lineage::Aliases;
 use crate::source::log::{TopicPartition, decode};
 
 /// The stream settings that determine records and positions.
@@ -29,6 +31,8 @@ pub(crate) struct StreamContext {
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
     pub(crate) redaction: Redaction,
+    /// The other names of tables and columns, if the stream has masks or rules.
+    pub(crate) aliases: Option<Arc<TableAliases>>,
     /// Digest of the client's grants, or None if no grant is needed.
     grants: Option<u64>,
     /// True if masks or grants can hide values from some readers.
@@ -48,8 +52,11 @@ impl StreamContext {
         topic: &TopicDescription,
         resource: &Resource,
         sight: Option<Sight>,
+        aliases: TableAliases,
     ) -> Self {
+        let matches_names = !resource.masks.is_empty() || !resource.rules.is_empty();
         Self {
+            aliases: matches_names.then(|| Arc::new(aliases)),
             rules: Arc::new(resource.rules.clone()),
             counts: resource.reads_trail()
                 && (resource.require_grants || !resource.rules.is_empty()),
@@ -81,6 +88,7 @@ impl StreamContext {
             rules: Arc::default(),
             counts: false,
             redaction: Redaction::default(),
+            aliases: None,
             is_restricted: false,
             grants: None,
             event_source: None,
@@ -95,7 +103,36 @@ impl StreamContext {
     }
 
     pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
-        self.redaction.shows(change) && self.rules.show(change)
+        self.redaction.shows(change) && self.rules.show(change, self.aliases_of(change).as_deref())
+    }
+
+    pub(crate) fn aliases_of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
+        self.aliases.as_ref()?.of(change)
+    }
+
+    /// Returns the aliases to load before masks and rules can judge this record, if any.
+    pub(crate) fn missing_aliases(&self, change: &ChangeEvent<'_>) -> Option<MissingAliases> {
+        self.aliases.as_ref()?.missing(change)
+    }
+
+    pub(crate) async fn load_aliases(&self, missing: &MissingAliases) -> Result<(), KafkaError> {
+        match &self.aliases {
+            Some(aliases) => aliases.load(missing).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`Self::advance`], but first loads the aliases that the rules need.
+    pub(crate) async fn load_and_advance(
+        &self,
+        dedup: &mut DedupState,
+        change: &ChangeEvent<'_>,
+    ) -> Result<(), KafkaError> {
+        if let Some(missing) = self.missing_aliases(change).filter(|_| self.counts) {
+            self.load_aliases(&missing).await?;
+        }
+        self.advance(dedup, change);
+        Ok(())
     }
 
     /// Returns a record's fingerprint. A restricted stream hashes only the record's id, because

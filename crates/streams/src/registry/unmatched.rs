@@ -4,10 +4,10 @@
 
 use highwater_kafka::KafkaError;
 
-use super::validate_topic::ends;
+use super::validate_topic::server_of;
 use crate::resource::Resource;
 use crate::resource::masks::SO_FAR;
-use crate::source::log::{Log, decode};
+use crate::source::log::Log;
 use crate::source::schema_cache::SchemaCache;
 
 pub(crate) const CODE: &str = "pattern_unmatched";
@@ -30,10 +30,7 @@ async fn find(
     schemas: &SchemaCache,
     resource: &Resource,
 ) -> Result<Vec<String>, KafkaError> {
-    let source = resource.source();
-    let records = ends(log, &source).await?;
-    let server = records.iter().find_map(|record| Some(decode(record).ok()?.server()?.to_owned()));
-    let schema_topic = schemas.of_server(server.as_ref().unwrap_or(&source.topic)).await?;
+    let schema_topic = schemas.of_server(&server_of(log, &resource.source()).await?).await?;
     // Some sources, such as ServiceNow, do not describe their tables.
     if log.topic(schema_topic.topic()).await?.is_none() {
         return Ok(Vec::new());

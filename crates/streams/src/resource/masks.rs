@@ -1,14 +1,13 @@
 //! The `masks` attribute: columns whose values are hidden from all readers of a stream.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use highwater_connector::TableDescription;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::fields::Fields;
 use super::rules::fits;
+use crate::source::lineage::{Aliases, DescribedTable};
 
 /// The closing words of the warning about a pattern that matches nothing.
 pub(crate) const SO_FAR: &str = "that the source has delivered so far";
@@ -16,8 +15,10 @@ pub(crate) const SO_FAR: &str = "that the source has delivered so far";
 /// Maximum number of table names listed in a warning.
 const NAMED: usize = 5;
 
-/// A mask that hides the values of matching columns in matching tables. Its serialized form is
-/// hashed into the contract.
+/// One entry of `masks`: patterns for the table and the column whose values become `****`.
+///
+/// Its JSON is part of the stream's contract hash, so renaming a field would invalidate the
+/// positions that clients have saved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Mask {
@@ -43,15 +44,30 @@ impl Mask {
         Self { table, column, keep_last: fields.integer("keepLast", 0..=64, 0) as usize }
     }
 
-    /// Returns true if the mask applies to the table. A record without a table name matches every
-    /// mask.
-    pub(crate) fn covers_table(&self, table: Option<&str>) -> bool {
-        table.is_none_or(|table| fits(&self.table, table))
+    /// Returns true if the mask applies to the table under any of its names. A record without a
+    /// table name matches every mask.
+    pub(crate) fn covers_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
+        table_names(table, aliases).any(|table| table.is_none_or(|table| fits(&self.table, table)))
     }
 
-    /// Returns true if the mask applies to the column. The pattern may be qualified, as in grants:
+    /// Returns true if the mask applies to the column under any of its names and its table's.
+    pub(crate) fn covers(
+        &self,
+        table: Option<&str>,
+        aliases: Option<&Aliases>,
+        column: &str,
+    ) -> bool {
+        let others = aliases.and_then(|aliases| aliases.columns.get(column)).into_iter().flatten();
+        let mut names = std::iter::once(column).chain(others.map(String::as_str));
+        self.covers_table(table, aliases)
+            && names.any(|name| {
+                table_names(table, aliases).any(|table| self.covers_column(table, name))
+            })
+    }
+
+    /// Returns true if the column pattern matches. The pattern may be qualified, as in grants:
     /// `public.customers.card` or `customers.card`.
-    pub(crate) fn covers_column(&self, table: Option<&str>, column: &str) -> bool {
+    fn covers_column(&self, table: Option<&str>, column: &str) -> bool {
         let is_qualified = |(qualifier, name): (&str, &str)| {
             let fits_table =
                 |table| fits(qualifier, table) || fits(&format!("*.{qualifier}"), table);
@@ -61,11 +77,10 @@ impl Mask {
     }
 
     /// Returns a warning if the mask covers no column of these tables.
-    pub(crate) fn unmatched(&self, tables: &[Arc<TableDescription>]) -> Option<String> {
-        let covers = |table: &Arc<TableDescription>| {
-            let name = Some(table.table.as_str());
-            self.covers_table(name)
-                && table.columns.iter().any(|it| self.covers_column(name, &it.name))
+    pub(crate) fn unmatched(&self, tables: &[DescribedTable]) -> Option<String> {
+        let covers = |DescribedTable { description, aliases }: &DescribedTable| {
+            let name = Some(description.table.as_str());
+            description.columns.iter().any(|column| self.covers(name, Some(aliases), &column.name))
         };
         if tables.iter().any(covers) {
             return None;
@@ -73,19 +88,18 @@ impl Mask {
         let Self { table, column, .. } = self;
         let warning =
             format!("the mask for column {column} of table {table} matches no column {SO_FAR}");
-        // A description does not name the parent of a partition, so any of these tables may be one.
-        let exposed = tables
-            .iter()
-            .filter(|it| it.columns.iter().any(|it| self.covers_column(None, &it.name)));
-        let names: BTreeSet<&str> = exposed.map(|it| it.table.as_str()).collect();
+        let exposed = tables.iter().map(|table| &table.description).filter(|table| {
+            table.columns.iter().any(|column| self.covers_column(None, &column.name))
+        });
+        let names: BTreeSet<&str> = exposed.map(|table| table.table.as_str()).collect();
         if names.is_empty() {
             return Some(warning);
         }
         let more = if names.len() > NAMED { " and others" } else { "" };
         let names = Vec::from_iter(names.into_iter().take(NAMED)).join(", ");
         Some(format!(
-            "{warning}; it does not hide that column in {names}{more}, even if they are partitions of its \
-             table; to hide it there, give the mask only the column's name"
+            "{warning}; it does not hide that column in {names}{more}; to hide it there, give the \
+             mask only the column's name"
         ))
     }
 
@@ -102,6 +116,15 @@ impl Mask {
     }
 }
 
+/// Returns the name that a record gives its table, then the table's other names.
+fn table_names<'a>(
+    table: Option<&'a str>,
+    aliases: Option<&'a Aliases>,
+) -> impl Iterator<Item = Option<&'a str>> {
+    let others = aliases.into_iter().flat_map(|aliases| &aliases.tables).map(String::as_str);
+    std::iter::once(table).chain(others.filter(move |name| Some(*name) != table).map(Some))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,7 +132,8 @@ mod tests {
 
     #[test]
     fn an_unmatched_mask_names_the_tables_that_show_its_column() {
-        let tables = [Arc::new(orders(1))];
+        let tables =
+            [DescribedTable { description: orders(1).into(), aliases: Aliases::default() }];
         let warning = |table: &str, column: &str| {
             Mask { table: table.into(), column: column.into(), keep_last: 0 }.unmatched(&tables)
         };

@@ -5,14 +5,14 @@
 //! unchanged columns. In that case it is delivered.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
-use highwater_connector::TableDescription;
+use highwater_cdc::schema::SchemaAction;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::fields::{Fields, MAX_LIST_ITEMS, list};
+use crate::source::lineage::{Aliases, DescribedTable};
 
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
@@ -73,15 +73,27 @@ impl Rules {
     }
 
     /// Returns a warning for each part of a rule that matches nothing in these tables.
-    pub(crate) fn unmatched(&self, tables: &[Arc<TableDescription>]) -> Vec<String> {
+    pub(crate) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
         for (number, Rule { filter, .. }) in (1..).zip(&self.0) {
-            let is_unknown = |name: &&String| !tables.iter().any(|table| fits(name, &table.table));
+            let has_name = |pattern: &str, table: &DescribedTable| {
+                filter
+                    .table_names(&table.description.table, Some(&table.aliases))
+                    .any(|name| fits(pattern, name))
+            };
+            let is_unknown = |name: &&String| !tables.iter().any(|table| has_name(name, table));
             let names = filter.object_names.iter().filter(is_unknown);
             warnings.extend(names.map(|name| format!("{name} in rule {number} matches no table")));
-            let named = || tables.iter().filter(|it| filter.names(Some(&it.table)) == Match::Yes);
-            let is_unknown =
-                |name: &&String| !named().flat_map(|it| &it.columns).any(|it| it.name == **name);
+            let named = || {
+                tables.iter().filter(|table| {
+                    filter.names(Some(&table.description.table), Some(&table.aliases)) == Match::Yes
+                })
+            };
+            let is_unknown = |name: &&String| {
+                !named()
+                    .flat_map(|table| &table.description.columns)
+                    .any(|column| column.name == **name)
+            };
             let columns = filter.column_values.keys().filter(is_unknown);
             warnings
                 .extend(columns.map(|name| format!("{name} in rule {number} matches no column")));
@@ -92,17 +104,39 @@ impl Rules {
         warnings
     }
 
-    pub(crate) fn show(&self, change: &ChangeEvent<'_>) -> bool {
+    /// Returns true if the rules let a record through. `aliases` are those of its table.
+    pub(crate) fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         if self.is_empty() {
             return true;
         }
-        let table = change.qualified_table();
         let best = |action| {
+            let of_ddl = ddl_aliases(change, action);
             let rules = self.0.iter().filter(|rule| rule.action == action);
-            rules.map(|rule| rule.filter.matches(table, change)).max()
+            rules.map(|rule| rule.filter.matches(change, of_ddl.as_ref().or(aliases))).max()
         };
         best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
     }
+}
+
+/// Returns the other tables that a DDL record concerns. A client that includes a table is also told
+/// when the table loses its name or a partition.
+fn ddl_aliases(change: &ChangeEvent<'_>, action: Action) -> Option<Aliases> {
+    let change = change.schema_change().ok()??;
+    let mut parents: Vec<String> = change.parents.into_iter().map(|parent| parent.table).collect();
+    // Oracle's record of a rename carries the old name.
+    parents.extend((action == Action::Include).then_some(change.table));
+    for step in change.actions.into_iter().filter(|_| action == Action::Include) {
+        match step {
+            SchemaAction::TableRenamed { from } | SchemaAction::ParentRenamed { from, .. } => {
+                parents.push(from)
+            }
+            SchemaAction::PartitionDetached { parents: left } => {
+                parents.extend(left.into_iter().map(|parent| parent.table));
+            }
+            _ => {}
+        }
+    }
+    Some(Aliases { parents, ..Aliases::default() })
 }
 
 impl Rule {
@@ -138,14 +172,17 @@ impl Filter {
         Self { object_names, operation_types, column_values }
     }
 
-    fn matches(&self, table: Option<&str>, change: &ChangeEvent<'_>) -> Match {
-        let kind = self.names(table).min(self.has_type(change.operation));
+    fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> Match {
+        // A tombstone's aliases are those of all tables together, which only masks can use.
+        let aliases = aliases.filter(|_| change.operation != Operation::Tombstone);
+        let kind =
+            self.names(change.qualified_table(), aliases).min(self.has_type(change.operation));
         if kind == Match::No || self.column_values.is_empty() {
             return kind;
         }
         let images = [change.envelope.before, change.envelope.after].into_iter().flatten();
         let mut images =
-            images.filter_map(Image::parse).map(|image| self.has_values(&image, change));
+            images.filter_map(Image::parse).map(|image| self.has_values(&image, change, aliases));
         // An update that moves a row into or out of the filter is an uncertain match, and so is one
         // without a before image.
         let row = match (images.next(), images.next()) {
@@ -156,10 +193,26 @@ impl Filter {
         kind.min(row)
     }
 
-    fn names(&self, table: Option<&str>) -> Match {
+    /// Returns the names that `objectNames` is compared with. A filter on values follows its table
+    /// through renames. Any other does not, or excluding a copy would exclude the table it replaces.
+    fn table_names<'a>(
+        &self,
+        table: &'a str,
+        aliases: Option<&'a Aliases>,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        let parents = aliases.into_iter().flat_map(|aliases| &aliases.parents);
+        let followed = aliases.filter(|_| !self.column_values.is_empty());
+        let former = followed.into_iter().flat_map(|aliases| &aliases.former_tables);
+        std::iter::once(table).chain(parents.chain(former).map(String::as_str))
+    }
+
+    fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> Match {
         match table {
             _ if self.object_names.is_empty() => Match::Yes,
-            Some(table) => self.object_names.iter().any(|pattern| fits(pattern, table)).into(),
+            Some(table) => self
+                .table_names(table, aliases)
+                .any(|name| self.object_names.iter().any(|pattern| fits(pattern, name)))
+                .into(),
             None => Match::Perhaps,
         }
     }
@@ -189,8 +242,14 @@ impl Filter {
         }
     }
 
-    fn has_values(&self, image: &Image<'_>, change: &ChangeEvent<'_>) -> Match {
+    fn has_values(
+        &self,
+        image: &Image<'_>,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Match {
         let has = |(column, wanted): (&String, &Vec<Value>)| {
+            let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
             let value = image.value(column).filter(|_| !change.lacks(column));
             let value = value.and_then(|value| serde_json::from_str(value).ok());
             value

@@ -52,20 +52,27 @@ pub(crate) fn object(encoding: &Encoding, table: &TableDescription) -> Value {
         .iter()
         .enumerate()
         .map(|(at, column)| {
-            let shape = json!({
+            let mut shape = json!({
                 "type": column.json_type,
                 "null": column.nullable,
                 "key": column.key,
                 "ordinal": at + 1,
                 "source_type": column.source_type,
             });
+            if let Some(id) = &column.id {
+                shape["id"] = json!(id);
+            }
             (column.name.clone(), shape)
         })
         .collect();
-    json!({
+    let mut record = json!({
         encoding.meta_fields.name_or_default(Meta::OpType): "OBJECT_METADATA",
         encoding.meta_fields.name_or_default(Meta::QualifiedTable): table.table,
         "version": table.version,
         "columns": columns,
-    })
+    });
+    if let Some(id) = &table.identity.id {
+        record["table_id"] = json!(id);
+    }
+    record
 }

@@ -14,6 +14,7 @@ use super::{revocation, websocket};
 use crate::api_error::ApiError;
 use crate::fanout::group::FanoutKey;
 use crate::pipeline::stream_context::StreamContext;
+use crate::pipeline::table_aliases::TableAliases;
 use crate::position::query::{ConnectionRequest, TransactionDelivery};
 use crate::registry::Stream;
 use crate::registry::lease::Lease;
@@ -67,8 +68,14 @@ pub(crate) async fn open(
     let admission = service.registry.admit(stream, &request)?;
     let topic = topic(service, stream.resource.source()).await?;
     let sight = pass.as_ref().and_then(|pass| revocation::sight(pass, stream));
-    let context = Arc::new(StreamContext::of(&stream.name, &topic, &stream.resource, sight));
-    let (log, limits) = (&service.log, &service.config.limits);
+    let (log, limits, resource) = (&service.log, &service.config.limits, &stream.resource);
+    let aliases = TableAliases::new(
+        log.clone(),
+        service.schemas.clone(),
+        resource.source(),
+        limits.table_wait,
+    );
+    let context = Arc::new(StreamContext::of(&stream.name, &topic, resource, sight, aliases));
     let start =
         StartResolver::new(log, &context, limits, &service.scans).await?.start(&request).await?;
     let end = log.list_offset(&context.source, OffsetSpec::Latest).await?;

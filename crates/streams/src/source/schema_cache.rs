@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
 /// The polling interval for a description that is not yet available.
@@ -52,7 +53,7 @@ impl SchemaCache {
 pub(crate) struct SchemaTopic {
     log: Arc<dyn Log>,
     source: TopicPartition,
-    known: RwLock<HashMap<TableKey, Arc<TableDescription>>>,
+    known: RwLock<Lineage>,
     /// The next offset to read.
     next: Mutex<i64>,
 }
@@ -89,18 +90,28 @@ impl SchemaTopic {
     }
 
     /// Returns every version of every table that is described now.
-    pub(crate) async fn all(&self) -> Result<Vec<Arc<TableDescription>>, KafkaError> {
+    pub(crate) async fn all(&self) -> Result<Vec<DescribedTable>, KafkaError> {
         self.read_on().await?;
-        Ok(self.known.read().values().cloned().collect())
+        Ok(self.known.read().all())
+    }
+
+    /// Returns the aliases of a table version among the descriptions read so far.
+    pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
+        self.known.read().aliases(key)
+    }
+
+    /// Returns the aliases of all tables read so far, for a record that names no table version.
+    pub(crate) fn merged_aliases(&self) -> Aliases {
+        self.known.read().merged_aliases()
     }
 
     fn known(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
-        self.known.read().get(key).cloned()
+        self.known.read().description(key)
     }
 
     /// Reads the records added since the last call. Calls are serialized, so that each record is
     /// read once.
-    async fn read_on(&self) -> Result<(), KafkaError> {
+    pub(crate) async fn read_on(&self) -> Result<(), KafkaError> {
         const AT_ONCE: u32 = 1 << 20;
         let mut next = self.next.lock().await;
         loop {
@@ -121,8 +132,8 @@ impl SchemaTopic {
 
     fn take(&self, record: &ReadRecord) {
         match topic::read(record.key.as_deref(), record.value.as_deref()) {
-            Ok(Some((key, Some(table)))) => drop(self.known.write().insert(key, Arc::new(table))),
-            Ok(Some((key, None))) => drop(self.known.write().remove(&key)),
+            Ok(Some((_, Some(table)))) => self.known.write().add(Arc::new(table)),
+            Ok(Some((key, None))) => self.known.write().remove(&key),
             Ok(None) => {}
             Err(error) => tracing::warn!(
                 topic = self.source.topic,

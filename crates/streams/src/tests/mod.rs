@@ -15,6 +15,7 @@ mod memory;
 mod model;
 mod overlap;
 mod oversize;
+mod renames;
 mod resources;
 mod resuming;
 mod retention;

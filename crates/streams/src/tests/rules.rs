@@ -27,7 +27,7 @@ fn shown(rules: &[(&str, Value)]) -> String {
     let resource = parse(&rules.collect()).unwrap();
     assert_eq!(Resource::parse(&resource.to_json()).as_ref(), Ok(&resource));
     let is_shown =
-        |rest| resource.rules.show(&decode(&record(&hw(1, 0), &envelope(rest))).unwrap());
+        |rest| resource.rules.show(&decode(&record(&hw(1, 0), &envelope(rest))).unwrap(), None);
     CHANGES
         .iter()
         .filter(|(_, rest)| is_shown(rest))

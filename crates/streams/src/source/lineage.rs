@@ -1,0 +1,292 @@
+//! Derives the other names of each table version and its columns from a schema topic (rule R10).
+//!
+//! A version inherits names from the descriptions that precede it in the topic, so every server
+//! derives the same ones. Only masks also use later names, because masks do not affect positions.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use highwater_connector::{Column, TableDescription, TableKey};
+
+type Names = BTreeSet<String>;
+
+/// The other names under which masks and rules match one version of a table.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Aliases {
+    /// The partitioned tables that contain the table.
+    pub(crate) parents: Vec<String>,
+    /// The names that the table and its parents have had up to this version.
+    pub(crate) former_tables: Names,
+    /// The present name of each renamed column, by each former name that no column has now.
+    pub(crate) renamed: BTreeMap<String, String>,
+    /// For masks: every earlier and later name of the table and its parents.
+    pub(crate) tables: Names,
+    /// For masks: every name under which a column's values may appear, by present name.
+    pub(crate) columns: BTreeMap<String, Names>,
+}
+
+/// The names that one column had before.
+#[derive(Clone, Default)]
+struct FormerNames {
+    proved: Names,
+    /// The names of vanished columns that this one may be.
+    possible: Names,
+}
+
+impl FormerNames {
+    fn all(&self) -> impl Iterator<Item = String> {
+        self.proved.iter().chain(&self.possible).cloned()
+    }
+}
+
+struct Version {
+    description: Arc<TableDescription>,
+    /// The names that the table and its parents have had.
+    tables: Names,
+    /// One entry for each column of the description.
+    columns: Vec<FormerNames>,
+}
+
+/// The relation of a description to an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    SameTable,
+    /// The earlier one describes another table that had the name.
+    Replaced,
+    /// The earlier one describes another member of the partition tree.
+    SameTree,
+}
+
+/// The descriptions of one schema topic, with the names that each has inherited.
+#[derive(Default)]
+pub(crate) struct Lineage {
+    versions: HashMap<TableKey, Arc<Version>>,
+    newest_by_id: HashMap<String, Arc<Version>>,
+    newest_by_name: HashMap<String, Arc<Version>>,
+    /// The most recently described member of each partition tree, by the id of its root.
+    newest_by_tree: HashMap<String, Arc<Version>>,
+    /// The first version with ids of each table that release 0.2.0 described without them.
+    first_with_ids: HashMap<String, Arc<Version>>,
+    /// The names under which descriptions have listed each parent, by its id.
+    parent_names: HashMap<String, Names>,
+}
+
+impl Lineage {
+    /// Adds the topic's next description.
+    pub(crate) fn add(&mut self, description: Arc<TableDescription>) {
+        let (name, identity) = (description.table.clone(), description.identity.clone());
+        for parent in &identity.parents {
+            if let Some(id) = &parent.id {
+                self.parent_names.entry(id.clone()).or_default().insert(parent.table.clone());
+            }
+        }
+        let mut version = Version {
+            tables: self.parent_aliases(&description).chain([name.clone()]).collect(),
+            columns: vec![FormerNames::default(); description.columns.len()],
+            description,
+        };
+        let own = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
+        let named = self.newest_by_name.get(&name);
+        let lacks_id = |earlier: &&Arc<Version>| earlier.description.identity.id.is_none();
+        let adopts = own.is_none() && named.filter(lacks_id).is_some();
+        let root = identity.parents.last().and_then(|root| root.id.clone());
+        own.inspect(|own| version.inherit(own, Relation::SameTable));
+        if own.is_none_or(|own| own.description.table != name) {
+            let is_same = adopts || identity.id.is_none();
+            let relation = if is_same { Relation::SameTable } else { Relation::Replaced };
+            named.inspect(|named| version.inherit(named, relation));
+        }
+        if let Some(root) = &root
+            && own.is_none_or(|own| own.description.identity.parents != identity.parents)
+        {
+            let members = [&self.newest_by_tree, &self.newest_by_id].map(|newest| newest.get(root));
+            members
+                .into_iter()
+                .flatten()
+                .for_each(|other| version.inherit(other, Relation::SameTree));
+        }
+
+        let version = Arc::new(version);
+        if let Some(id) = identity.id {
+            if adopts {
+                self.first_with_ids.insert(name.clone(), version.clone());
+            }
+            self.newest_by_id.insert(id, version.clone());
+        }
+        self.newest_by_tree.extend(root.map(|root| (root, version.clone())));
+        // The name of a dropped table may already belong to another one.
+        if !identity.is_dropped || self.has_name(&version) {
+            self.newest_by_name.insert(name, version.clone());
+        }
+        self.versions.insert(version.description.key(), version);
+    }
+
+    fn has_name(&self, version: &Version) -> bool {
+        let named = self.newest_by_name.get(&version.description.table);
+        named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
+    }
+
+    /// Forgets a description that was deleted from the topic. Later versions keep its names.
+    pub(crate) fn remove(&mut self, key: &TableKey) {
+        self.versions.remove(key);
+    }
+
+    pub(crate) fn description(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
+        self.versions.get(key).map(|version| version.description.clone())
+    }
+
+    /// Returns every description with its aliases.
+    pub(crate) fn all(&self) -> Vec<DescribedTable> {
+        let described = |version: &Arc<Version>| DescribedTable {
+            description: version.description.clone(),
+            aliases: self.aliases_of(version),
+        };
+        self.versions.values().map(described).collect()
+    }
+
+    /// Returns the aliases of a table version, or `None` if it is not described.
+    pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
+        self.versions.get(key).map(|version| self.aliases_of(version))
+    }
+
+    /// Returns the aliases of all tables together, for a record that names no table version.
+    pub(crate) fn merged_aliases(&self) -> Aliases {
+        let mut merged = Aliases::default();
+        for DescribedTable { description, aliases } in self.all() {
+            if aliases.tables.len() > 1 {
+                merged.tables.extend(aliases.tables);
+            }
+            let keys: Names = description.key_columns().map(str::to_owned).collect();
+            for (column, names) in
+                aliases.columns.into_iter().filter(|(name, _)| keys.contains(name))
+            {
+                merged.columns.entry(column).or_default().extend(names);
+            }
+        }
+        merged
+    }
+
+    fn aliases_of(&self, version: &Version) -> Aliases {
+        let description = &version.description;
+        let parents = description.identity.parents.iter().map(|parent| parent.table.clone());
+        let mut aliases = Aliases {
+            parents: parents.collect(),
+            former_tables: version.tables.clone(),
+            tables: self.parent_aliases(description).chain(version.tables.clone()).collect(),
+            ..Aliases::default()
+        };
+        let identified = match description.identity.id {
+            Some(_) => Some(description),
+            None => self.first_with_ids.get(&description.table).map(|first| &first.description),
+        };
+        let newest =
+            identified.and_then(|table| self.newest_by_id.get(table.identity.id.as_ref()?));
+        aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
+        for (column, former) in version.each_column() {
+            let is_free =
+                |old: &&String| description.columns.iter().all(|other| other.name != **old);
+            let free = former.proved.iter().filter(is_free);
+            aliases.renamed.extend(free.map(|old| (old.clone(), column.name.clone())));
+            let mut names: Names = former.all().collect();
+            let id = identified.and_then(|table| {
+                table.columns.iter().find(|other| other.name == column.name)?.id.as_ref()
+            });
+            let mut later = newest.into_iter().flat_map(|newest| newest.each_column());
+            if let Some((later, former)) =
+                later.find(|(later, _)| id.is_some() && later.id.as_ref() == id)
+            {
+                names.extend(former.all().chain([later.name.clone()]));
+            }
+            names.remove(&column.name);
+            if !names.is_empty() {
+                aliases.columns.insert(column.name.clone(), names);
+            }
+        }
+        aliases
+    }
+
+    /// Returns all known names of the partitioned tables that contain a table.
+    fn parent_aliases<'a>(&'a self, table: &'a TableDescription) -> impl Iterator<Item = String> {
+        table.identity.parents.iter().flat_map(|parent| {
+            let listed = parent.id.as_ref().and_then(|id| self.parent_names.get(id));
+            let own = parent.id.as_ref().and_then(|id| self.newest_by_id.get(id));
+            let names = listed.into_iter().chain(own.map(|own| &own.tables)).flatten();
+            names.chain([&parent.table]).cloned()
+        })
+    }
+}
+
+/// One version of a table, with its aliases.
+pub(crate) struct DescribedTable {
+    pub(crate) description: Arc<TableDescription>,
+    pub(crate) aliases: Aliases,
+}
+
+impl Version {
+    fn each_column(&self) -> impl Iterator<Item = (&Column, &FormerNames)> {
+        self.description.columns.iter().zip(&self.columns)
+    }
+
+    /// Adds the names of an earlier description, and of the columns that each column is or may be.
+    fn inherit(&mut self, earlier: &Self, relation: Relation) {
+        if relation != Relation::SameTree {
+            self.tables.extend(earlier.tables.iter().cloned());
+        }
+        let (old, new) = (&earlier.description, &self.description);
+        let origins: Vec<Option<usize>> =
+            (0..new.columns.len()).map(|index| origin(old, new, index, relation)).collect();
+        let is_accounted_for = |index: usize, column: &Column| {
+            let is_gone = |id: &String| {
+                let mut hidden =
+                    new.identity.hidden.iter().filter(|hidden| hidden.position.is_some());
+                new.identity.dropped_columns.contains(id)
+                    || hidden.any(|hidden| hidden.id == column.id)
+            };
+            origins.contains(&Some(index))
+                || relation == Relation::SameTable && column.id.as_ref().is_some_and(is_gone)
+        };
+        let mut vanished = Names::new();
+        // A table that follows a dropped one is often unrelated, and ids from 0.2.0 prove nothing.
+        if relation != Relation::SameTree && !old.identity.is_dropped && new.identity.id.is_some() {
+            for (index, (column, former)) in earlier.each_column().enumerate() {
+                if !is_accounted_for(index, column) {
+                    vanished.extend(former.all().chain([column.name.clone()]));
+                }
+            }
+        }
+        for ((column, names), origin) in new.columns.iter().zip(&mut self.columns).zip(&origins) {
+            match origin.and_then(|index| earlier.each_column().nth(index)) {
+                Some((old, former)) => {
+                    names.proved.extend(former.proved.iter().cloned());
+                    names.proved.extend((old.name != column.name).then(|| old.name.clone()));
+                    names.possible.extend(former.possible.iter().cloned());
+                }
+                None => names.possible.extend(vanished.iter().cloned()),
+            }
+        }
+    }
+}
+
+/// Returns the index in `old` of the column that has this index in `new`.
+fn origin(
+    old: &TableDescription,
+    new: &TableDescription,
+    index: usize,
+    relation: Relation,
+) -> Option<usize> {
+    let column = new.columns.get(index)?;
+    let by_id = old.columns.iter().position(|other| other.id.is_some() && other.id == column.id);
+    let by_name = old.columns.iter().position(|other| other.name == column.name);
+    match relation {
+        Relation::Replaced => by_name,
+        Relation::SameTree => by_id.or(by_name),
+        Relation::SameTable => by_id.or_else(|| {
+            // A new id under the same name and index means that the source lost its proof.
+            let namesake = old.columns.get(by_name?)?;
+            let Some(id) = &namesake.id else { return by_name };
+            let is_elsewhere = new.identity.dropped_columns.contains(id)
+                || new.columns.iter().any(|other| other.id == namesake.id);
+            by_name.filter(|position| *position == index && !is_elsewhere)
+        }),
+    }
+}

@@ -1,0 +1,199 @@
+//! Masks and rules across renames, swaps and partitions, and the structured form of DDL.
+
+use std::sync::Arc;
+
+use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
+use highwater_connector::{Bounds, Column, Hw, Parent, TableIdentity};
+use serde_json::{Map, Value, json};
+
+use super::client::Server;
+use super::memory::MemoryLog;
+use super::sessions::pos;
+use super::trails::{TRAIL, describe, envelope, hw, record};
+
+/// Writes a trail as a source does: descriptions, DDL records and rows.
+struct Source {
+    log: Arc<MemoryLog>,
+    history: SchemaHistory,
+    transaction: u64,
+}
+
+impl Source {
+    fn new() -> Self {
+        let log = MemoryLog::new();
+        log.make(TRAIL, 1);
+        Self { log, history: SchemaHistory::default(), transaction: 0 }
+    }
+
+    /// Inserts a row into a table written as `NAME#ID`, followed by `<PARENT#ID` for a partition.
+    /// Each column is `ID:NAME=VALUE`. Ids may be empty, as in release 0.2.0.
+    fn insert(&mut self, table: &str, columns: &str) {
+        let optional = |id: &str| Some(id.to_owned()).filter(|id| !id.is_empty());
+        let mut tables = table.split('<').map(|table| table.split_once('#').unwrap());
+        let (name, id) = tables.next().unwrap();
+        let bounds = Bounds::List { column: "card".into(), values: vec![Some("secret".into())] };
+        let parents = tables.map(|(name, id)| Parent {
+            table: format!("public.{name}"),
+            id: optional(id),
+            bounds: Some(bounds.clone()),
+        });
+        let identity =
+            TableIdentity { id: optional(id), parents: parents.collect(), ..Default::default() };
+        let (mut observed, mut row) =
+            (ObservedColumns { identity, ..Default::default() }, Map::new());
+        for column in columns.split(' ') {
+            let [id, name, value] = column.split([':', '=']).collect::<Vec<_>>()[..] else {
+                panic!()
+            };
+            observed.columns.push(Column {
+                id: optional(id),
+                name: name.into(),
+                ..Default::default()
+            });
+            row.insert(name.into(), value.into());
+        }
+        self.transaction += 1;
+        let first = hw(self.transaction, 0);
+        let resolved =
+            self.history.resolve(&format!("public.{name}"), observed, (&first.position, 0));
+        if resolved.fresh {
+            describe(&self.log, &resolved.description);
+        }
+        let ddl = |change: SchemaChange| {
+            format!(r#""op":"ddl","ddl":"ALTER","schema_change":{}"#, json!(change))
+        };
+        let mut events = Vec::from_iter(resolved.change.map(ddl));
+        events.push(format!(r#""op":"c","after":{}"#, json!(row)));
+        for (index, event) in (0..).zip(&events) {
+            let table_version = Some(resolved.description.version);
+            let hw = Hw { index, count: Some(events.len() as u64), table_version, ..first.clone() };
+            let value =
+                envelope(event).replace(r#""table":"orders""#, &format!(r#""table":"{name}""#));
+            self.log.append(TRAIL, record(&hw, &value));
+        }
+    }
+
+    async fn serve(&self, mut stream: Value) -> Server {
+        // Masks and rules must not depend on the descriptions that clients receive.
+        stream["encoding"] = json!({"json": {"includeObjectMetadataRecords": false, "includeJSONSchemaRecord": false}});
+        Server::with_stream(&self.log, stream).await
+    }
+}
+
+fn rows(records: &[Value]) -> Vec<Value> {
+    records.iter().filter_map(|record| record.get("after").cloned()).collect()
+}
+
+fn card_mask() -> Value {
+    json!({"masks": [{"table": "public.orders", "column": "card"}]})
+}
+
+#[tokio::test]
+async fn a_mask_follows_its_column_for_readers_that_stay_resume_or_start_later() {
+    let mut source = Source::new();
+    source.insert("orders#", ":note=a :card=secret");
+    let server = source.serve(card_mask()).await;
+    let mut staying = server.connect("orders").await;
+    source.insert("orders#T", "1:note=a 2:card=secret");
+    source.insert("orders#T", "1:note=a 2:number=secret");
+    source.insert("sales#T", "1:note=a 2:number=secret");
+    source.insert("sales#COPY", "5:number=secret 6:note=a");
+    source.insert("sales#COPY", "7:unproven=secret 6:note=a");
+    let all = server.backlog("").await;
+    let notes: Vec<_> = rows(&all).iter().map(|row| row["note"].clone()).collect();
+    assert_eq!(notes, ["a"; 6]);
+    let mut seen = Vec::new();
+    while rows(&seen).len() < 6 {
+        seen.push(staying.data().await);
+    }
+    let other_server = Server::start(&source.log, super::client::config()).await;
+    let resumed = other_server.backlog(&format!("begin={}", pos(&all[all.len() - 2]))).await;
+    assert_eq!(rows(&resumed), [json!({"unproven": "****", "note": "a"})]);
+    assert!(!json!([all, seen]).to_string().contains("secret"));
+}
+
+#[tokio::test]
+async fn a_mask_covers_both_columns_of_a_swap_and_the_rows_before_a_rename() {
+    let mut source = Source::new();
+    source.insert("sales#T", "1:note=a 2:number=secret 3:other=b");
+    source.insert("orders#T", "1:note=a 2:card=secret 3:other=b");
+    source.insert("orders#T", "1:note=a 2:other=secret 3:card=b");
+    let all = source.serve(card_mask()).await.backlog("").await;
+    assert_eq!(rows(&all)[2], json!({"note": "a", "other": "****", "card": "****"}));
+    assert!(!json!(all).to_string().contains("secret"));
+}
+
+#[tokio::test]
+async fn a_mask_on_a_partitioned_table_reaches_its_present_and_future_partitions() {
+    let mut source = Source::new();
+    source.insert("eu#A<orders#T", "1:note=a 2:card=secret");
+    source.insert("eu#A<sales#T", "1:note=a 2:number=secret");
+    source.insert("us#B<sales#T", "1:note=a 2:number=secret");
+    source.insert("us#B", "8:note=a 9:number=secret");
+    source.insert("unrelated#C", "1:note=a 2:card=visible");
+    let server = source.serve(card_mask()).await;
+    let all = server.backlog("").await;
+    assert!(!json!(all).to_string().contains("secret"));
+    assert!(rows(&all).iter().all(|row| row["note"] == "a"));
+    assert_eq!(rows(&all)[4]["card"], "visible");
+    let status = server.get("/highwater/v1/streams/orders").await.1;
+    assert!(!status.to_string().contains("matches no"), "{status}");
+}
+
+#[tokio::test]
+async fn a_masked_stream_sends_no_row_without_its_description() {
+    let mut source = Source::new();
+    source.insert("orders#T", "1:card=secret");
+    let undescribed = Hw { table_version: Some(9), ..hw(2, 0) };
+    source
+        .log
+        .append(TRAIL, record(&undescribed, &envelope(r#""op":"c","after":{"number":"secret"}"#)));
+    let (records, _) = source.serve(card_mask()).await.connect("orders").await.rest().await;
+    let text = json!(records).to_string();
+    assert!(text.contains("table_description_missing") && !text.contains("secret"), "{text}");
+}
+
+#[tokio::test]
+async fn a_rule_reaches_partitions_and_follows_a_renamed_column() {
+    let mut source = Source::new();
+    source.insert("eu#A<orders#T", "1:state=open");
+    source.insert("eu#A<orders#T", "1:status=paid");
+    source.insert("eu#A<sales#T", "1:status=open");
+    source.insert("other#B", "1:state=open");
+    let filter = json!({"objectNames": ["public.orders"], "columnValues": {"state": ["open"]}});
+    let server = source.serve(json!({"rules": [{"action": "include", "filter": filter}]})).await;
+    let all = server.backlog("").await;
+    assert_eq!(rows(&all), [json!({"state": "open"}), json!({"status": "open"})]);
+    let indicators: String = all.iter().filter_map(|record| record["transInd"].as_str()).collect();
+    assert_eq!(indicators, "BEWBE");
+    assert_eq!(server.backlog(&format!("begin={}", pos(&all[2]))).await, all[3..]);
+}
+
+#[tokio::test]
+async fn excluding_a_copy_does_not_exclude_the_table_that_it_replaces() {
+    let mut source = Source::new();
+    source.insert("copy#A", "1:note=early");
+    source.insert("orders#A", "1:note=late");
+    let rule = json!({"action": "exclude", "filter": {"objectNames": ["public.copy"]}});
+    let all = source.serve(json!({"rules": [rule]})).await.backlog("").await;
+    assert_eq!(rows(&all), [json!({"note": "late"})]);
+}
+
+#[tokio::test]
+async fn ddl_has_its_structured_form_and_metadata_has_ids() {
+    let mut source = Source::new();
+    source.insert("orders#T", "1:note=a");
+    source.insert("orders#T", "1:remark=a");
+    let server = Server::with_stream(&source.log, json!({})).await;
+    let mut client = server.connect("orders?heartbeat=3600").await;
+    let metadata = loop {
+        let record = client.next().await.unwrap();
+        if record["op_type"] == "OBJECT_METADATA" {
+            break record;
+        }
+    };
+    assert_eq!([&metadata["table_id"], &metadata["columns"]["note"]["id"]], ["T", "1"]);
+    let ddl = &client.backlog().await[1];
+    let renamed = json!([{"action": "column_renamed", "id": "1", "from": "note", "to": "remark"}]);
+    assert_eq!((&ddl["ddl"], &ddl["schema_change"]["actions"]), (&json!("ALTER"), &renamed));
+}
