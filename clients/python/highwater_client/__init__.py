@@ -19,12 +19,13 @@ from .consumer import Consumer
 from .errors import Bounds, CheckpointTaken, Edge, Error, Incomplete, Refused
 from .file import FileStore
 from .options import Login, Options, Tls
+from .schema_change import SchemaAction, SchemaChange, SchemaColumn
 from .sqlite import SqliteStore
 from .status import Status
 from .store import Checkpoint, Scope, Store
 
 __all__ = [
     "Batch", "Bounds", "Cell", "Change", "Checkpoint", "CheckpointTaken", "Consumer", "Cut", "Edge", "Error",
-    "FileStore", "Gap", "Incomplete", "Login", "Masked", "Missing", "Options", "Refused", "Scope", "SqliteStore",
-    "Status", "Store", "Tls",
+    "FileStore", "Gap", "Incomplete", "Login", "Masked", "Missing", "Options", "Refused", "SchemaAction",
+    "SchemaChange", "SchemaColumn", "Scope", "SqliteStore", "Status", "Store", "Tls",
 ]  # fmt: skip

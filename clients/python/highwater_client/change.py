@@ -5,6 +5,7 @@ from decimal import Decimal
 from typing import Any, ClassVar, Self
 
 from .exact_json import Record, dumps, loads
+from .schema_change import SchemaChange, parse_schema_change
 
 
 # No Enum: psycopg would write one into a sink as its name, as if that were the value.
@@ -100,6 +101,12 @@ class Change:
         columns = (self.description or {}).get("columns")
         has_key = columns is None or any(column.get("key") for column in columns.values() if column)
         return self.record.get("snapshot") is True and has_key
+
+    @property
+    def schema_change(self) -> SchemaChange | None:
+        """The structured form of a `DDL` change, if it has one."""
+        member = self.record.get("schema_change")
+        return parse_schema_change(member) if isinstance(member, dict) else None
 
     def before(self, column: str) -> Cell:
         """Returns a column of the row before the change."""

@@ -1,4 +1,5 @@
 import { isObject, type Json, type JsonObject, member, parseExact, stringifyExact, textOf } from "./json.js";
+import { parseSchemaChange, type SchemaChange } from "./schema-change.js";
 
 abstract class Placeholder {
   /** Throws, so that node-postgres does not store the object's JSON as if it were the column's value. */
@@ -90,6 +91,12 @@ export class Change {
     const columns = this.description?.columns;
     const hasKey = !isObject(columns) || Object.values(columns).some((column) => member(column, "key"));
     return this.record.snapshot === true && hasKey;
+  }
+
+  /** The structured form of a `DDL` change, if it has one. */
+  get schemaChange(): SchemaChange | undefined {
+    const json = this.record.schema_change;
+    return isObject(json) ? parseSchemaChange(json) : undefined;
   }
 
   /** Returns a column of the row before the change. */

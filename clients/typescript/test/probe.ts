@@ -65,6 +65,16 @@ function describeBatch(batch: Batch, { retries, committed, changes, contract, he
     gaps: batch.gaps.map((it) => it.code),
     resets: batch.changes.map((it) => it.resetsTable),
     upserts: batch.changes.map((it) => it.isUpsert),
+    schema_changes: batch.changes.map(({ schemaChange: change }) =>
+      change
+        ? [
+            change.table,
+            change.tableId ?? null,
+            change.columns.map((it) => [it.id ?? null, it.name, it.sourceType, it.nullable, it.key]),
+            change.actions.map((it) => [it.action, it.details]),
+          ]
+        : null,
+    ),
     before: cells("before"),
     after: cells("after"),
     count: changes,

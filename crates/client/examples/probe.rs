@@ -70,9 +70,23 @@ fn of_batch(batch: &Batch, status: &Status) -> Value {
         "gaps": Value::from_iter(batch.gaps.iter().map(|gap| gap.code.as_str())),
         "resets": Value::from_iter(batch.changes.iter().map(Change::resets_table)),
         "upserts": Value::from_iter(batch.changes.iter().map(Change::is_upsert)),
+        "schema_changes": Value::from_iter(batch.changes.iter().map(schema_change)),
         "retries": status.retries, "committed": status.committed, "count": status.changes,
         "contract": status.contract, "heartbeat": status.heartbeat,
     })
+}
+
+fn schema_change(change: &Change) -> Option<Value> {
+    let change = change.schema_change()?;
+    let columns =
+        change.columns.iter().map(|c| json!([c.id, c.name, c.source_type, c.nullable, c.key]));
+    let actions = change.actions.iter().map(|step| json!([step.action, step.details]));
+    Some(json!([
+        change.table,
+        change.table_id,
+        Value::from_iter(columns),
+        Value::from_iter(actions)
+    ]))
 }
 
 fn cells(batch: &Batch, image: for<'a> fn(&'a Change, &str) -> Cell<'a>) -> Option<Value> {

@@ -4,7 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use serde::Deserialize;
 use serde_json::Value;
+
+use crate::SchemaChange;
 
 /// A record that has a position. `Display` writes its JSON, and `FromStr` reads that JSON.
 #[derive(Clone, PartialEq, Debug)]
@@ -78,6 +81,11 @@ impl Change {
         let columns = self.description.as_ref().and_then(|table| table["columns"].as_object());
         let has_key = columns.is_none_or(|all| all.values().any(|column| column["key"] == true));
         self.record["snapshot"] == true && has_key
+    }
+
+    /// Returns the structured form of a `DDL` change, if it has one.
+    pub fn schema_change(&self) -> Option<SchemaChange> {
+        SchemaChange::deserialize(&self.record["schema_change"]).ok()
     }
 
     /// Returns a column of the row before the change.

@@ -25,6 +25,7 @@ mod change;
 mod consumer;
 mod error;
 mod options;
+mod schema_change;
 mod socket;
 mod status;
 mod store;
@@ -37,6 +38,7 @@ pub use error::{Bounds, Edge, Error, Refusal};
 pub use options::{Begin, Login, Options};
 #[cfg(feature = "sqlite")]
 pub use rusqlite;
+pub use schema_change::{SchemaAction, SchemaChange, SchemaColumn};
 pub use status::Status;
 pub use store::{Checkpoint, FileStore, Scope, Store};
 pub use tls::Tls;

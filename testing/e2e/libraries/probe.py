@@ -35,12 +35,20 @@ def obey(consumer):
                 print("{}", flush=True)
 
 
+def schema_change(change):
+    if change is None:
+        return None
+    columns = [[it.id, it.name, it.source_type, it.nullable, it.key] for it in change.columns]
+    return [change.table, change.table_id, columns, [[it.action, it.details] for it in change.actions]]
+
+
 def of_batch(batch, status):
     return {
         "pos": batch.checkpoint.pos, "caught_up": batch.caught_up,
         "changes": [change.record for change in batch.changes], "gaps": [gap.code for gap in batch.gaps],
         "before": cells(batch, Change.before), "after": cells(batch, Change.after),
         "resets": [it.resets_table for it in batch.changes], "upserts": [it.is_upsert for it in batch.changes],
+        "schema_changes": [schema_change(it.schema_change) for it in batch.changes],
         "retries": status.retries, "committed": status.committed, "count": status.changes,
         "contract": status.contract, "heartbeat": status.heartbeat,
     }  # fmt: skip

@@ -95,6 +95,15 @@ class Records:
         self.assertEqual(batch["resets"], [True, True] + [False] * 6)
         self.assertEqual(batch["upserts"], [False] * 4 + [True, True, False, False])
 
+    def test_ddl_has_its_structured_form(self):
+        column = {"id": "2", "name": "b", "source_type": "text", "nullable": True, "key": False, "later": 1}
+        details = {"id": "2", "from": "a", "to": "b"}
+        actions = [{"action": "column_renamed", **details}, {"action": "of_a_later_server"}]
+        form = {"table": "t", "table_id": None, "version": 2, "columns": [column], "actions": actions}
+        batch = self.reading([change("1", op_type="DDL", schema_change=form), change("2", op_type="DDL")]).take()
+        parsed = ["t", None, [["2", "b", "text", True, False]], [["column_renamed", details], ["of_a_later_server", {}]]]
+        self.assertEqual(batch["schema_changes"], [parsed, None])
+
     def test_what_is_held_is_bounded(self):
         large = change("1", note="x" * 2000)
         for messages in ([[large]], [[it] for it in chunks(large, 100)], [[part("1", "a")]] * 30):

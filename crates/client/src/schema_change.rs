@@ -1,0 +1,45 @@
+//! The structured form of a `DDL` change.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+/// A change of one table's definition. Ids survive renames, and are `None` if the source has none.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct SchemaChange {
+    /// The table's qualified name after the change.
+    pub table: String,
+    /// The table's id.
+    pub table_id: Option<String>,
+    /// The delivered columns after the change.
+    pub columns: Vec<SchemaColumn>,
+    /// The differences, in the order in which to apply them.
+    pub actions: Vec<SchemaAction>,
+}
+
+/// A column of a table after a schema change.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct SchemaColumn {
+    /// The column's id within its table.
+    pub id: Option<String>,
+    /// The column's name.
+    pub name: String,
+    /// The source's type, such as `numeric(10,2)`.
+    pub source_type: String,
+    /// Whether the column accepts NULL.
+    pub nullable: bool,
+    /// Whether the column is part of the key.
+    pub key: bool,
+}
+
+/// One difference of a schema change.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct SchemaAction {
+    /// The kind of difference, such as `column_renamed`. Later servers may add kinds.
+    pub action: String,
+    /// The members that this kind has, such as `id`, `from` and `to`.
+    #[serde(flatten)]
+    pub details: serde_json::Map<String, Value>,
+}
