@@ -9,8 +9,8 @@ const NO_LOGGING: &str = "CDB_LOG_GROUPS.LOG_GROUP_TYPE=USER LOG GROUP";
 const LONG_NAME: &str = "CDB_TAB_COLS.COLUMN_NAME=A_NAME_OF_THIRTY_ONE_CHARACTERS";
 const JSON: &str = "CDB_TAB_COLS.DATA_TYPE=JSON";
 
-/// Connector settings for tests that override view columns. The overrides change every column, so
-/// the tables have no key that they could break.
+/// Settings for tests that fake a column type in the dictionary views. The fake applies to every
+/// column, so these tests use tables without a primary key, keyed by ROWID, and take no snapshot.
 const KEYS: [(&str, &str); 2] = [("cdc.key.missing", "rowid"), ("cdc.snapshot.mode", "none")];
 
 fn keyless() -> Rig {

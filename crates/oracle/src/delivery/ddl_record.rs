@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::schema::SchemaChange;
 use highwater_cdc::{Change, Op, Origin};
 use highwater_connector::{Position, SourceRecord};
 
@@ -41,6 +42,10 @@ pub struct DdlEvent<'a> {
     pub effect: DdlEffect,
     /// The statement.
     pub sql: &'a str,
+    /// Whether `sql` was derived from `change`, in place of a statement that may quote hidden values.
+    pub is_inferred: bool,
+    /// The structured form, if the statement changes the table's description.
+    pub change: Option<&'a SchemaChange>,
 }
 
 impl Delivery {
@@ -61,7 +66,9 @@ impl Delivery {
             DdlEffect::Truncated if self.output.debezium.skips_truncate => return Ok(()),
             DdlEffect::Truncated => Op::Truncate,
             DdlEffect::Defined if self.output.topics.are_per_table() => return Ok(()),
-            DdlEffect::Defined => Op::Ddl { statement: ddl.sql, is_inferred: false, change: None },
+            DdlEffect::Defined => {
+                Op::Ddl { statement: ddl.sql, is_inferred: ddl.is_inferred, change: ddl.change }
+            }
         };
         let (lane, place) = position_text::place(&ddl.at, &ddl.transaction);
         let version = (ddl.table, ddl.version);

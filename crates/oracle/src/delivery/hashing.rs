@@ -4,9 +4,10 @@ use highwater_cdc::columns::{Hash, Mask};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 
 use super::value::form::Form;
+use crate::ColumnLayout;
 use crate::mining::table_filter::ColumnFilter;
+use crate::schema::LayoutVersion;
 use crate::statement::Literal;
-use crate::{ColumnLayout, TableName};
 
 /// Prefix that identifies a buffered literal as a hash. The masking rules may change before the
 /// commit, so a hash must never be mistaken for a value, or a value for a hash.
@@ -15,11 +16,11 @@ const MARK: &str = "HIGHWATER.HASHED('";
 /// Returns the hash that replaces a column's values. Only character columns are hashed.
 pub(crate) fn hash_of(
     filter: &ColumnFilter,
-    table: &TableName,
+    version: &LayoutVersion,
     layout: &ColumnLayout,
 ) -> Option<Hash> {
     let mut column = ColumnSchema::new(&layout.name, LogicalType::Text, true);
-    filter.apply(table, &mut column, layout.length.map(|it| it as usize));
+    filter.apply_in(version, &mut column, layout.length.map(|it| it as usize));
     match column.mask {
         Some(Mask::Hash(hash)) if !column.is_excluded && Form::of(layout) == Form::Text => {
             Some(hash)

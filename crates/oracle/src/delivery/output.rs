@@ -16,7 +16,7 @@ use super::source::{DEBEZIUM_FIELDS, format};
 use super::split::SplitLimits;
 use super::topic_names::{OwnTopics, TopicNames};
 use crate::mining::table_filter::ColumnFilter;
-use crate::schema::Layouts;
+use crate::schema::{LayoutVersion, Layouts};
 use crate::statement::Quoting;
 use crate::transaction::journal::record::JournalRecord;
 use crate::{OracleError, TableName, Verb};
@@ -185,6 +185,24 @@ impl Delivery {
         out: &mut Vec<SourceRecord>,
     ) {
         drop(self.shape(version, layouts, ("", 0), || Arc::clone(position), out));
+    }
+
+    /// Returns the columns that rules have stopped excluding, each once. Existing rows lack them.
+    pub(crate) fn take_revealed(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.shapes.revealed)
+    }
+
+    /// Returns a version's description as records show it, without storing it.
+    pub(crate) fn description(
+        &self,
+        version: &LayoutVersion,
+        layouts: &Layouts,
+    ) -> Option<TableDescription> {
+        let Output { database, debezium, .. } = &self.output;
+        let names = (Arc::new(version.table.clone()), Arc::from(""));
+        let is_excluded = |column: &str| layouts.withholds(version, column);
+        let shape = Shape::new(names, database, version, is_excluded, debezium).ok()?;
+        Some(shape.description(version, ("", 0), debezium))
     }
 
     /// Builds the record that writes a journal chunk, or the tombstone that deletes it.

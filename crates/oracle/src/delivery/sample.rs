@@ -57,6 +57,7 @@ pub(crate) fn version(columns: &[&str]) -> LayoutVersion {
         columns: columns.iter().map(column).collect(),
         key: key(KeySource::PrimaryKey, &columns[..1]),
         logging: SupplementalLogging::All,
+        identity: crate::schema::Identity::default(),
     }
 }
 

@@ -52,9 +52,9 @@ impl Shape {
             };
             // Redo may lack any column, so none is required.
             let mut column = ColumnSchema::new(&layout.name, logical_type, true);
-            debezium.columns.apply(&table, &mut column, layout.length.map(|it| it as usize));
+            debezium.columns.apply_in(version, &mut column, layout.length.map(|it| it as usize));
             if let Some(Mask::Hash(_)) = column.mask {
-                column.mask = hash_of(&debezium.columns, &table, layout).map(|_| Mask::Applied);
+                column.mask = hash_of(&debezium.columns, version, layout).map(|_| Mask::Applied);
             }
             // The value of a masked column is withheld like that of an excluded one.
             column.is_excluded |= is_excluded(&layout.name) && !is_masked(&column);
@@ -82,7 +82,7 @@ impl Shape {
         }
         let masked = (0..columns.len()).filter(|at| is_masked(&columns[*at]));
         let masked = masked
-            .map(|at| (at, hash_of(&debezium.columns, &table, &version.columns[at])))
+            .map(|at| (at, hash_of(&debezium.columns, version, &version.columns[at])))
             .collect();
         let names = [table.pdb.as_deref().unwrap_or(database), &table.owner, &table.table];
         Ok(Self {

@@ -1,6 +1,6 @@
 //! Cache of table shapes by version. Each shape is compiled once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_connector::{TableDescription, TableKey};
@@ -21,7 +21,23 @@ pub(crate) struct Shapes {
     /// The most recently used entry. Consecutive rows usually have the same table version.
     last: Option<(Known, Arc<Shape>)>,
     /// Versions whose descriptions are stored (rule R4).
-    described: HashSet<TableKey>,
+    described: HashMap<TableKey, Described>,
+    /// The qualified names of the columns that a stored description left out and rules now allow.
+    pub(super) revealed: Vec<String>,
+}
+
+/// The parts of a stored description that a later start may have to complete.
+#[derive(Debug)]
+struct Described {
+    has_id: bool,
+    columns: Vec<String>,
+}
+
+impl Described {
+    fn of(description: &TableDescription) -> Self {
+        let columns = description.columns.iter().map(|column| column.name.clone()).collect();
+        Self { has_id: description.identity.id.is_some(), columns }
+    }
 }
 
 /// The inputs for preparing a table version for decoding.
@@ -39,8 +55,8 @@ impl Shapes {
     /// Creates an empty cache. `stored` holds the descriptions that are already in the schema
     /// topic.
     pub(crate) fn new(stored: &[TableDescription]) -> Self {
-        let described = stored.iter().map(TableDescription::key).collect();
-        Self { known: HashMap::new(), last: None, described }
+        let described = stored.iter().map(|table| (table.key(), Described::of(table))).collect();
+        Self { known: HashMap::new(), last: None, described, revealed: Vec::new() }
     }
 
     /// Returns the decoding information of a table version, and the version's description if that
@@ -78,13 +94,21 @@ impl Shapes {
         let ShapeContext { layouts, topics, database, debezium, at } = compiling;
         let version = layouts.numbered(table, *number)?;
         let topic = topics.topic(table)?;
-        let is_excluded = |column: &str| layouts.is_excluded(table, column);
+        let is_excluded = |column: &str| layouts.withholds(version, column);
         let shape =
             Shape::new((Arc::clone(table), topic), database, version, is_excluded, debezium)?;
         let shape = Arc::new(shape);
         self.known.insert(name.clone(), Arc::clone(&shape));
         let description = shape.description(version, at, debezium);
-        let is_fresh = self.described.insert(description.key());
+        let now = Described::of(&description);
+        let is_fresh = self.described.get(&description.key()).is_none_or(|stored| {
+            let revealed = now.columns.iter().filter(|name| !stored.columns.contains(name));
+            self.revealed.extend(revealed.clone().map(|name| format!("{table}.{name}")));
+            revealed.count() > 0 || now.has_id && !stored.has_id
+        });
+        if is_fresh {
+            self.described.insert(description.key(), now);
+        }
         Ok((shape, is_fresh.then_some(description)))
     }
 

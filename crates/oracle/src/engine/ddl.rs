@@ -2,15 +2,24 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::schema::{Dialect, SchemaChange};
+
 use super::heartbeat::now_ms;
 use super::output::RecordOutput;
 use super::{Engine, RecordPosition, Stopped};
 use crate::delivery::{DdlEffect, DdlEvent, OpsEvent, OpsKind};
 use crate::position::{CommitPoint, Skip};
 use crate::schema::ddl_words::words;
-use crate::schema::{Ddl, DdlClass, Effect, LastDdl, classify};
+use crate::schema::{Ddl, DdlClass, Effect, LastDdl, LayoutVersion, classify};
 use crate::snapshot::SnapshotMode;
 use crate::{Code, Cursor, Marks, OracleError, RedoRow, TableLayout, TableName};
+
+/// The contents of a DDL record.
+struct Announcement {
+    sql: String,
+    is_inferred: bool,
+    change: Option<SchemaChange>,
+}
 
 impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
@@ -60,12 +69,29 @@ impl<O: RecordOutput> Engine<O> {
         resume: &Cursor,
         position: &RecordPosition,
     ) -> Result<(), Stopped> {
+        let table = layout.name.clone();
         let new = self.layouts.begin(layout, last_ddl, resume)?;
-        if let Some(new) = rule!("layout.described", new => None) {
-            let version = (&Arc::new(new.table.clone()), new.number);
-            self.delivery.describe(version, &self.layouts, position, &mut self.records);
+        if let Some(new) = new.filter(|new| new.identity.is_unproven) {
+            self.warn_until_restart(unproven(&new.table));
+        }
+        // A stored description may lack ids, or a column whose exclusion was removed.
+        let current = self.layouts.current(&table).cloned();
+        if let Some(current) = rule!("layout.described", current => None) {
+            self.describe(&current, position);
         }
         Ok(())
+    }
+
+    /// Stores a version's description unless it is stored, and warns about its hidden columns.
+    fn describe(&mut self, version: &LayoutVersion, position: &RecordPosition) {
+        let name = (&Arc::new(version.table.clone()), version.number);
+        self.delivery.describe(name, &self.layouts, position, &mut self.records);
+        let revealed = self.delivery.take_revealed().into_iter().map(|column| {
+            format!("column {column} is no longer excluded; consumers lack its values in existing rows until you request a snapshot of the table")
+        });
+        for warning in revealed.chain(self.layouts.hiding_warnings(version)) {
+            self.warn_until_restart(warning);
+        }
     }
 
     /// Switches a table to the dictionary layout that was waiting for its DDL to be mined, if there
@@ -111,6 +137,7 @@ impl<O: RecordOutput> Engine<O> {
         let Some(table) = named(row) else { return Ok(()) };
         match &class {
             DdlClass::Rename { to } if !self.settings.tables.captures(&table) => {
+                self.layouts.note_rename(&table, &to.beside(&table));
                 return self.joins_with_rows(row, &to.beside(&table), sql);
             }
             DdlClass::Create if may_bring_rows(sql) => {
@@ -197,7 +224,7 @@ impl<O: RecordOutput> Engine<O> {
             true => self.ask(|session| session.layout(table))?,
             false => None,
         };
-        let before = self.layouts.current(table).map(|version| version.number);
+        let before = self.layouts.current(table).cloned();
         let ddl = Ddl { at: row.at, time_us: row.time_us, table, class, sql };
         let effect = self.layouts.apply(&ddl, layout)?;
         if matches!(effect, Effect::Next { .. } | Effect::Forgotten { .. }) {
@@ -205,15 +232,16 @@ impl<O: RecordOutput> Engine<O> {
             self.recheck(table);
         }
         if let Effect::Next { version, .. } = &effect {
-            let (version, position) = ((&Arc::new(table.clone()), version.number), self.safe());
-            self.delivery.describe(version, &self.layouts, &position, &mut self.records);
+            let position = self.safe();
+            self.describe(version, &position);
+            self.repair_unproven(row, version)?;
         }
-        self.say_ddl(row, table, sql, &effect);
-        let after = self.layouts.current(table).map(|version| version.number);
-        if let Some(version) =
-            after.or(before).filter(|_| rule!("ddl.record", effect.is_record() => false))
+        let announcement = self.announcement(&ddl, before.as_deref(), &effect)?;
+        self.say_ddl(row, table, &announcement.sql, &effect);
+        let version = self.layouts.current(table).or(before.as_ref()).map(|version| version.number);
+        if let Some(version) = version.filter(|_| rule!("ddl.record", effect.is_record() => false))
         {
-            self.publish_ddl(row, table, version, &effect)?;
+            self.publish_ddl(row, table, version, &effect, &announcement)?;
         }
         if let Effect::Forgotten { renamed_to } = effect {
             self.delivery.forget(table);
@@ -224,6 +252,59 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
+    /// Reads a table again, or warns, if consumers cannot tell which column has which values (rule R7).
+    fn repair_unproven(&mut self, row: &RedoRow, version: &LayoutVersion) -> Result<(), Stopped> {
+        if !version.identity.is_unproven || self.was_acknowledged(row)? {
+            return Ok(());
+        }
+        if self.settings.snapshot.mode == SnapshotMode::Initial
+            && !self.settings.output.topics.are_per_table()
+        {
+            self.add_pending([version.table.to_string()]);
+        } else {
+            self.warn_until_restart(unproven(&version.table));
+        }
+        Ok(())
+    }
+
+    /// Returns the contents of a statement's record. `before` is the version that the statement found.
+    fn announcement(
+        &mut self,
+        ddl: &Ddl<'_>,
+        before: Option<&LayoutVersion>,
+        effect: &Effect,
+    ) -> Result<Announcement, Stopped> {
+        let mut is_dropped = *ddl.class == DdlClass::Drop;
+        let mut after = self.layouts.current(ddl.table).cloned();
+        if let Effect::Forgotten { renamed_to: Some(to) } = effect {
+            is_dropped = to.is_recycled();
+            // A rename has one record, under the old name, so the new version is needed now.
+            if self.settings.tables.captures(to) {
+                let layout = self.ask(|session| session.layout(to))?;
+                self.layouts.apply(&Ddl { table: to, class: &DdlClass::Create, ..*ddl }, layout)?;
+                after = self.layouts.current(to).cloned();
+            }
+        }
+        let describe = |version: &LayoutVersion| self.delivery.description(version, &self.layouts);
+        let old = before.filter(|_| *ddl.class != DdlClass::Create).and_then(describe);
+        let mut new = after.as_deref().and_then(describe);
+        if is_dropped {
+            new.clone_from(&old);
+            new.iter_mut().for_each(|last| last.identity.is_dropped = true);
+        }
+        let change = new.and_then(|new| SchemaChange::between(old.as_ref(), &new));
+        let mut versions = before.into_iter().chain(after.as_deref());
+        let is_inferred =
+            may_quote_values(ddl.sql) && versions.any(|version| self.layouts.has_excluded(version));
+        let sql = match &change {
+            _ if !is_inferred => ddl.sql.to_owned(),
+            Some(change) => change.statement(Dialect::Oracle),
+            None => "-- the statement is withheld, because it may quote a hidden column's values"
+                .to_owned(),
+        };
+        Ok(Announcement { sql, is_inferred, change })
+    }
+
     /// Publishes a DDL. A DDL commits implicitly, so its row counts as the commit of a transaction
     /// with one change.
     fn publish_ddl(
@@ -232,6 +313,7 @@ impl<O: RecordOutput> Engine<O> {
         table: &TableName,
         version: u32,
         effect: &Effect,
+        announcement: &Announcement,
     ) -> Result<(), Stopped> {
         let commit = CommitPoint { key: row.transaction, at: row.at };
         let Some((_, positions)) = self.passed(commit, Some(row.at), 1)? else { return Ok(()) };
@@ -246,7 +328,9 @@ impl<O: RecordOutput> Engine<O> {
                 Effect::Truncated => DdlEffect::Truncated,
                 _ => DdlEffect::Defined,
             },
-            sql: row.sql_redo.as_deref().unwrap_or_default(),
+            sql: &announcement.sql,
+            is_inferred: announcement.is_inferred,
+            change: announcement.change.as_ref(),
         };
         let position = positions.last();
         Ok(self.delivery.ddl(&event, &self.layouts, &position, now_ms(), &mut self.records)?)
@@ -270,6 +354,19 @@ impl<O: RecordOutput> Engine<O> {
 /// recycle bin.
 fn may_bring_rows(sql: &str) -> bool {
     words(sql).any(|word| word.is_any(&["SELECT", "DROP"]))
+}
+
+/// Returns true if a statement may contain column values, as a default or a partition bound does.
+fn may_quote_values(sql: &str) -> bool {
+    sql.contains('\'')
+        || words(sql).any(|word| word.is_any(&["DEFAULT", "CHECK", "VALUES", "AT", "SELECT"]))
+}
+
+fn unproven(table: &TableName) -> String {
+    format!(
+        "columns of {table} were renamed or replaced in a way that the redo does not prove; request a \
+         snapshot of the table to correct its consumers"
+    )
 }
 
 /// Returns the table that a row names.

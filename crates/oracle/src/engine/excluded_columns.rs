@@ -49,9 +49,8 @@ impl ColumnRedactor {
             Entry::Vacant(new) => {
                 let version = layouts.numbered(&change.table, change.table_version)?;
                 let kept = version.columns.iter().filter_map(|column| {
-                    let hash = hash_of(&self.filter, &change.table, column);
-                    let is_kept =
-                        hash.is_some() || !self.filter.excludes(&change.table, &column.name);
+                    let hash = hash_of(&self.filter, version, column);
+                    let is_kept = hash.is_some() || !layouts.withholds(version, &column.name);
                     is_kept.then(|| (column.name.clone(), hash))
                 });
                 new.insert(layouts.has_excluded(version).then(|| kept.collect()))

@@ -22,7 +22,7 @@ impl<O: RecordOutput> Engine<O> {
     pub(super) fn reselect(&mut self, change: &mut Change, commit: Scn) -> Result<(), Stopped> {
         let version = self.layouts.numbered(&change.table, change.table_version)?.clone();
         let is_shown = |column: &&ColumnLayout| {
-            Form::of(column).is_large() && !self.layouts.is_excluded(&version.table, &column.name)
+            Form::of(column).is_large() && !self.layouts.withholds(&version, &column.name)
         };
         let mut columns: Vec<_> = version.columns.iter().filter(is_shown).cloned().collect();
         if change.verb == Verb::Delete || columns.is_empty() {

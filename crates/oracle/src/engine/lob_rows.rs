@@ -136,9 +136,8 @@ impl<O: RecordOutput> Engine<O> {
             column: column.to_owned(),
             kind: large_kind(version, column)?,
             // A hashed value is kept until its change is buffered.
-            is_captured: !self.layouts.is_excluded(&version.table, column)
-                || hash_of(&self.settings.columns, &version.table, version.column(column)?)
-                    .is_some(),
+            is_captured: !self.layouts.withholds(version, column)
+                || hash_of(&self.settings.columns, version, version.column(column)?).is_some(),
         })
     }
 }

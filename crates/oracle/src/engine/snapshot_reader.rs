@@ -107,8 +107,8 @@ impl<O: RecordOutput> Engine<O> {
         let has_large = self.settings.lobs.mode != LobMode::Skip;
         let is_read = |column: &&ColumnLayout| {
             (has_large || !Form::of(column).is_large())
-                && (!self.layouts.is_excluded(&version.table, &column.name)
-                    || hash_of(&self.settings.columns, &version.table, column).is_some())
+                && (!self.layouts.withholds(version, &column.name)
+                    || hash_of(&self.settings.columns, version, column).is_some())
         };
         version.columns.iter().filter(is_read).cloned().collect()
     }
@@ -123,7 +123,7 @@ impl<O: RecordOutput> Engine<O> {
         let table = &version.table;
         // The frontier is stored in offsets, which must not contain values of excluded columns.
         let mut order = order_of(layout);
-        if order.iter().any(|it| !columns.contains(it) || self.layouts.is_excluded(table, &it.name))
+        if order.iter().any(|it| !columns.contains(it) || self.layouts.withholds(version, &it.name))
         {
             order.clear();
         }

@@ -164,7 +164,11 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn is_unsupported(&self, table: &TableName, column: &ColumnLayout) -> bool {
-        is_unsupported(column, self.layouts.is_excluded(table, &column.name))
+        let is_withheld = self
+            .layouts
+            .current(table)
+            .is_some_and(|version| self.layouts.withholds(version, &column.name));
+        is_unsupported(column, is_withheld || self.layouts.is_excluded(table, &column.name))
             && self.settings.output.on_decode_error != OnDecodeError::DeadLetter
     }
 

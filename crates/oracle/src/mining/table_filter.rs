@@ -6,6 +6,7 @@ use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::{Config, Problem};
 
 use crate::TableName;
+use crate::schema::LayoutVersion;
 
 /// Filter that selects the captured tables. Each pattern is a regular expression that must match
 /// all of `PDB.OWNER.TABLE`, or `OWNER.TABLE` in a non-container database.
@@ -122,6 +123,23 @@ impl ColumnFilter {
             hiding.apply(&table.to_string(), column, length);
             column.mask = first.into_iter().chain(column.mask.take()).max_by_key(Mask::hides);
         }
+    }
+
+    /// Like [`Self::apply`], but also applies the rules that hid the column under a former name.
+    pub(crate) fn apply_in(
+        &self,
+        version: &LayoutVersion,
+        column: &mut ColumnSchema,
+        length: Option<usize>,
+    ) {
+        let plain = column.clone();
+        for name in version.rule_names(&plain.name) {
+            let mut named = ColumnSchema { name: name.column.to_owned(), ..plain.clone() };
+            self.apply(&name.table, &mut named, length);
+            column.is_excluded |= named.is_excluded;
+            column.mask = named.mask.into_iter().chain(column.mask.take()).max_by_key(Mask::hides);
+        }
+        column.mask.take_if(|_| column.is_excluded);
     }
 
     /// Returns true if the filter has no patterns or rules.

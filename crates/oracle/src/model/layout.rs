@@ -14,6 +14,11 @@ pub struct TableName {
 }
 
 impl TableName {
+    /// Returns true for the name of a dropped table in the recycle bin.
+    pub(crate) fn is_recycled(&self) -> bool {
+        self.table.starts_with("BIN$")
+    }
+
     /// Returns `OWNER.TABLE`, the name that Debezium's keys use.
     pub(crate) fn without_pdb(&self) -> String {
         format!("{}.{}", self.owner, self.table)

@@ -40,7 +40,10 @@ fn entry(text: &str) -> Option<(TransactionKey, RedoPoint)> {
     Some((key.parse().ok()?, RedoPoint { thread, scn, address }))
 }
 
-/// The chunks of one journaled transaction. A position needs those whose redo it does not read again.
+/// The chunks that the journal holds for one long transaction.
+///
+/// After a restart, the changes before the resume point can come only from these chunks. Later
+/// changes are mined again from the redo, so their chunks are not needed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Chunks {
     /// The number of needed chunks, as read from an offset.

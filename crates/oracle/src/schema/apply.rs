@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::ddl_class::{DdlClass, WrittenName};
+use super::column_edit::ColumnEdit;
+use super::ddl_class::{DdlClass, WrittenName, classify, table_named};
+use super::identity::{Identity, Predecessor};
 use super::key::Key;
 use super::versions::{LayoutVersion, Layouts, TableVersions};
 use crate::{OracleError, RedoPoint, TableLayout, TableName};
@@ -97,7 +99,9 @@ impl Layouts {
             DdlClass::Partition => return Ok(Effect::Kept),
             DdlClass::Drop => return Ok(self.forget(ddl.table, None)),
             DdlClass::Rename { to } => {
-                return Ok(self.forget(ddl.table, Some(to.beside(ddl.table))));
+                let to = to.beside(ddl.table);
+                self.note_rename(ddl.table, &to);
+                return Ok(self.forget(ddl.table, Some(to)));
             }
             DdlClass::Create
             | DdlClass::Columns
@@ -108,9 +112,17 @@ impl Layouts {
         }
         let layout = layout.map(|layout| self.keyed(layout)).transpose()?;
         let versions = self.tables.entry(ddl.table.clone()).or_default();
-        match (decide(versions, ddl, layout.as_ref()), layout) {
+        let renamed = self.renamed.remove(ddl.table);
+        let edit = ColumnEdit::read(ddl.sql);
+        let is_other = renamed.is_some() || changes_identity(versions, ddl, &edit);
+        match (decide(versions, ddl, layout.as_ref(), is_other), layout) {
             (Decision::Next { is_exact }, Some((layout, key))) => {
-                let version = next(versions, ddl, layout, key, is_exact);
+                let mut version = next(versions, ddl, layout, key, is_exact);
+                let before = predecessor(versions, ddl, renamed.as_deref());
+                version.identify(before, &edit, &self.is_excluded);
+                if let Some(replaced) = versions.all().last().filter(|_| renamed.is_some()) {
+                    version.replace(replaced, &self.is_excluded);
+                }
                 Ok(Effect::Next { version: versions.push(version), is_new: true })
             }
             (Decision::Known(version), _) => {
@@ -120,6 +132,14 @@ impl Layouts {
             (Decision::Nothing, _) => Ok(Effect::Kept),
             (Decision::Forget | Decision::Next { .. }, _) => Ok(self.forget(ddl.table, None)),
         }
+    }
+
+    /// Remembers that a table has a new name, so that its ids and hidden columns can follow it. The
+    /// old name need not be captured.
+    pub(crate) fn note_rename(&mut self, from: &TableName, to: &TableName) {
+        let last = self.current(from).cloned().or_else(|| self.renamed.remove(from));
+        // A table in the recycle bin is dropped.
+        self.renamed.extend(last.filter(|_| !to.is_recycled()).map(|last| (to.clone(), last)));
     }
 
     /// Returns a layout together with the key that the rules choose for it.
@@ -137,10 +157,43 @@ impl Layouts {
     }
 }
 
+/// Returns true if a name means another table or column after the statement. The layout may look
+/// unchanged, because later DDL has reused the name.
+fn changes_identity(versions: &TableVersions, ddl: &Ddl<'_>, edit: &ColumnEdit) -> bool {
+    versions.current().is_some_and(|current| match ddl.class {
+        DdlClass::Create => current.from < ddl.at.scn,
+        _ => current.columns.iter().any(|column| edit.frees(&column.name)),
+    })
+}
+
+/// Returns the version that a new one follows. `renamed` is that of a table which took this name.
+fn predecessor<'a>(
+    versions: &'a TableVersions,
+    ddl: &Ddl<'_>,
+    renamed: Option<&'a LayoutVersion>,
+) -> Predecessor<'a> {
+    // A table may have changed unseen under a name that is not captured.
+    let is_direct = |before: &LayoutVersion| {
+        matches!(classify(ddl.sql), DdlClass::Rename { .. })
+            && table_named(ddl.sql).is_some_and(|named| named.name == before.table.table)
+    };
+    match (renamed, versions.current()) {
+        (Some(before), _) if is_direct(before) => Predecessor::Same(before),
+        (Some(before), _) => Predecessor::Other(before),
+        (None, Some(current)) if *ddl.class != DdlClass::Create || current.from >= ddl.at.scn => {
+            Predecessor::Same(current)
+        }
+        (None, _) => {
+            versions.all().last().map_or(Predecessor::None, |last| Predecessor::Other(last))
+        }
+    }
+}
+
 fn decide(
     versions: &TableVersions,
     ddl: &Ddl<'_>,
     layout: Option<&(TableLayout, Key)>,
+    changes_identity: bool,
 ) -> Decision {
     if let Some(version) = versions.begun_by(ddl.at) {
         return Decision::Known(Arc::clone(version));
@@ -148,7 +201,9 @@ fn decide(
     let Some((layout, key)) = layout else { return Decision::Forget };
     let is_ahead = layout.last_ddl_us > ddl.time_us.saturating_add(TIME_SLACK_US);
     match versions.current() {
-        Some(current) if current.fits(layout, key) && (current.is_exact || is_ahead) => {
+        Some(current)
+            if !changes_identity && current.fits(layout, key) && (current.is_exact || is_ahead) =>
+        {
             Decision::Nothing
         }
         _ => Decision::Next { is_exact: !is_ahead },
@@ -171,6 +226,7 @@ fn next(
         columns: layout.columns,
         key,
         logging: layout.logging,
+        identity: Identity::default(),
     }
 }
 

@@ -52,6 +52,7 @@ pub(crate) fn version(number: u32, from: u64) -> LayoutVersion {
         columns: vec![column("ID")],
         key: Key { source: KeySource::PrimaryKey, columns: vec!["ID".to_owned()] },
         logging: SupplementalLogging::All,
+        identity: crate::schema::Identity::default(),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use super::column_edit::ColumnEdit;
+use super::identity::{Identity, Predecessor};
 use super::key::Key;
 use super::versions::{LayoutVersion, Layouts, TableVersions, move_position};
 use crate::{Code, Cursor, Marks, OracleError, Scn, TableLayout, TableName};
@@ -36,7 +38,8 @@ impl Layouts {
     /// Loads the stored versions. Versions after `resume` whose key the current rules would not
     /// choose are dropped, so that their DDL reads the dictionary again.
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
-        for version in stored {
+        for mut version in stored {
+            version.adopt_ids();
             let is_useful =
                 version.began_by(resume) || self.rules.allow(&version.table, &version.key);
             let versions = self.tables.entry(version.table.clone()).or_default();
@@ -74,7 +77,11 @@ impl Layouts {
                 LastDdl::LongAgo if versions.all().is_empty() => Scn(0),
                 LastDdl::LongAgo => resume.scn,
             };
-            return Ok(Some(versions.push(first(versions, layout, key, from, true))));
+            let mut version = first(versions, layout, key, from, true);
+            let before = self.renamed.get(&version.table).or(versions.all().last());
+            let before = before.map_or(Predecessor::None, |before| Predecessor::Other(before));
+            version.identify(before, &ColumnEdit::None, &self.is_excluded);
+            return Ok(Some(versions.push(version)));
         };
         if current.fits(&layout, &key) {
             return Ok(None);
@@ -83,7 +90,8 @@ impl Layouts {
         match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
             LayoutDecision::Keep => Ok(None),
             LayoutDecision::Adopt => {
-                let version = first(versions, layout, key, resume.scn, !is_ahead);
+                let mut version = first(versions, layout, key, resume.scn, !is_ahead);
+                version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
                 Ok(Some(versions.push(version)))
             }
             LayoutDecision::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),
@@ -127,6 +135,7 @@ fn first(
         columns: layout.columns,
         key,
         logging: layout.logging,
+        identity: Identity::default(),
     }
 }
 

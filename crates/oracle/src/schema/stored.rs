@@ -3,10 +3,13 @@
 
 use std::borrow::Cow;
 
-use highwater_connector::{Column, TableDescription, contained_name, qualified_name};
+use highwater_connector::{
+    Column, HiddenColumn, TableDescription, TableIdentity, contained_name, qualified_name,
+};
 use serde::{Deserialize, Serialize};
 
 use super::column_type::ColumnType;
+use super::identity::Identity;
 use super::key::{Key, KeySource};
 use super::versions::LayoutVersion;
 use crate::{
@@ -31,6 +34,8 @@ struct Notes<'a> {
     key: Vec<Cow<'a, str>>,
     supplemental_logging: Cow<'a, str>,
     columns: Vec<StoredColumn<'a>>,
+    #[serde(default)]
+    identity: Cow<'a, Identity>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,6 +81,15 @@ impl LayoutVersion {
         is_excluded: impl Fn(&str) -> bool,
     ) -> TableDescription {
         let captured = self.columns.iter().filter(|column| !is_excluded(&column.name));
+        let hidden =
+            self.columns.iter().enumerate().filter(|(_, column)| is_excluded(&column.name));
+        let hidden = hidden.map(|(position, column)| HiddenColumn {
+            id: self.column_id(&column.name),
+            name: column.name.clone(),
+            position: Some(position),
+            is_excluded: true,
+            ..HiddenColumn::default()
+        });
         TableDescription {
             table: self.table.described(),
             version: self.number,
@@ -84,7 +98,13 @@ impl LayoutVersion {
             columns: captured.map(|column| self.described(column)).collect(),
             // Strings and numbers always serialize.
             notes: serde_json::to_value(self.notes()).ok(),
-            identity: highwater_connector::TableIdentity::default(),
+            identity: TableIdentity {
+                id: self.identity.table.clone(),
+                revision: self.identity.revision,
+                dropped_columns: self.identity.dropped.clone(),
+                hidden: hidden.collect(),
+                ..TableIdentity::default()
+            },
         }
     }
 
@@ -112,8 +132,12 @@ impl LayoutVersion {
             nullable: column.is_nullable,
             key: self.key.columns.contains(&column.name),
             type_id: column.declared_type(),
-            id: None,
+            id: self.column_id(&column.name),
         }
+    }
+
+    fn column_id(&self, name: &str) -> Option<String> {
+        self.identity.columns.get(name).map(|column| column.id.clone())
     }
 
     fn notes(&self) -> Notes<'_> {
@@ -141,6 +165,7 @@ impl LayoutVersion {
                 SupplementalLogging::All => "all",
             }),
             columns: self.columns.iter().map(stored_column).collect(),
+            identity: Cow::Borrowed(&self.identity),
         }
     }
 }
@@ -179,6 +204,7 @@ fn read(description: &TableDescription) -> Option<LayoutVersion> {
             None => None,
         },
         is_exact: notes.is_exact,
+        identity: notes.identity.into_owned(),
         columns: notes.columns.into_iter().map(read_column).collect(),
         key: Key { source, columns: notes.key.into_iter().map(owned).collect() },
         logging: match &*notes.supplemental_logging {
@@ -298,6 +324,7 @@ mod tests {
                 columns,
                 key,
                 logging,
+                identity: Identity::default(),
             },
         )
     }

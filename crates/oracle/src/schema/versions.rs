@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use highwater_connector::CONNECTOR_NAME;
 
+use super::identity::Identity;
 use super::key::{Key, KeyRules, KeySource};
 use crate::{
     Code, ColumnLayout, Cursor, Marks, OracleError, RedoPoint, Scn, SupplementalLogging,
@@ -33,6 +34,8 @@ pub struct LayoutVersion {
     pub key: Key,
     /// The table's supplemental logging level.
     pub logging: SupplementalLogging,
+    /// The ids of the table and its columns.
+    pub identity: Identity,
 }
 
 impl LayoutVersion {
@@ -135,6 +138,8 @@ pub struct Layouts {
     pub(crate) rules: KeyRules,
     pub(crate) is_excluded: IsExcluded,
     pub(crate) tables: BTreeMap<TableName, TableVersions>,
+    /// The last version of each renamed table, by its new name, until that name has a version.
+    pub(crate) renamed: BTreeMap<TableName, Arc<LayoutVersion>>,
 }
 
 impl fmt::Debug for Layouts {
@@ -146,7 +151,7 @@ impl fmt::Debug for Layouts {
 impl Layouts {
     /// Creates an empty set of layouts, whose keys are chosen by `rules`.
     pub fn new(rules: KeyRules, is_excluded: IsExcluded) -> Self {
-        Self { rules, is_excluded, tables: BTreeMap::new() }
+        Self { rules, is_excluded, tables: BTreeMap::new(), renamed: BTreeMap::new() }
     }
 
     /// Returns a table's current version, or `None` if the table is not captured or was dropped.
@@ -182,15 +187,38 @@ impl Layouts {
         held.filter(|version| version.is_exact).ok_or_else(|| no_layout(table, scn, held))
     }
 
-    /// Returns true if a column is excluded from capture.
+    /// Returns true if a rule excludes or masks a column under its present name.
     pub fn is_excluded(&self, table: &TableName, column: &str) -> bool {
         (self.is_excluded)(table, column)
+    }
+
+    /// Returns true if a rule excludes or masks a column under its present or a former name.
+    pub fn withholds(&self, version: &LayoutVersion, column: &str) -> bool {
+        version.rule_names(column).any(|name| self.is_excluded(&name.table, name.column))
+    }
+
+    /// Returns a warning for each column that only a former name hides.
+    pub(crate) fn hiding_warnings(&self, version: &LayoutVersion) -> Vec<String> {
+        let warning = |column: &ColumnLayout| {
+            let (table, column) = (&version.table, &column.name);
+            let name = version
+                .rule_names(column)
+                .find(|name| self.is_excluded(&name.table, name.column))?;
+            let former = format!("{}.{}", name.table, name.column);
+            (name.table != *table || name.column != column).then(|| {
+                format!(
+                    "column {table}.{column} stays hidden, because it may hold values of {former}; to \
+                     deliver its values, remove the rule that hides {former}"
+                )
+            })
+        };
+        version.columns.iter().filter_map(warning).collect()
     }
 
     /// Returns true if any column of a version is excluded from capture.
     pub fn has_excluded(&self, version: &LayoutVersion) -> bool {
         let mut columns = version.columns.iter();
-        columns.any(|column| self.is_excluded(&version.table, &column.name))
+        columns.any(|column| self.withholds(version, &column.name))
     }
 
     /// Drops the versions that no row from `resume` on can have. Rows of earlier transactions that

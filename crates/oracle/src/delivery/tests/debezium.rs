@@ -144,6 +144,8 @@ fn truncate_is_skipped_on_request() {
     for (skipped, count) in [("t", 0), ("none", 1)] {
         let (layouts, mut out) = (sample::layouts(vec![sample::version(&["ID"])]), Vec::new());
         let ddl = DdlEvent {
+            is_inferred: false,
+            change: None,
             at: sample::at(0x20),
             transaction: KEY,
             time_us: COMMIT_US,

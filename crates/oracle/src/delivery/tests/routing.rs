@@ -252,6 +252,8 @@ fn ddl(output: Output, effect: DdlEffect) -> Vec<SourceRecord> {
     let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
     let address = RedoAddress { sequence: 7, block: 9, byte: 16, ssn: 1 };
     let ddl = DdlEvent {
+        is_inferred: false,
+        change: None,
         at: RedoPoint { address: Some(address), ..sample::at(0) },
         transaction: KEY,
         time_us: COMMIT_US,

@@ -9,6 +9,7 @@ mod checker;
 pub(crate) mod corpus;
 mod edit;
 mod failures;
+mod identity;
 mod joined;
 mod real_servers;
 mod runs;

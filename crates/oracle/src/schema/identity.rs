@@ -1,0 +1,234 @@
+//! Assigns ids to a layout version, and remembers the names under which rules hid its columns
+//! (rules R9 and R10).
+//!
+//! A layout is read after its DDL, so it may include later DDL. A column keeps its id only where
+//! the statement and the order of the columns agree with the layout.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::schema::new_id;
+use serde::{Deserialize, Serialize};
+
+use super::column_edit::ColumnEdit;
+use super::versions::{IsExcluded, LayoutVersion};
+use crate::TableName;
+
+/// The ids of a layout version. It is empty in a version that release 0.2.0 stored.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Identity {
+    pub(crate) table: Option<String>,
+    pub(crate) revision: u32,
+    /// The columns, by name.
+    pub(crate) columns: BTreeMap<String, ColumnIdentity>,
+    /// The ids of the columns whose drop a statement has proved.
+    pub(crate) dropped: Vec<String>,
+    /// Whether a column with a new id may hold values that consumers know under another id.
+    pub(crate) is_unproven: bool,
+    /// The hidden columns that vanished without proof. A later statement may bring them back.
+    lost: Vec<FormerName>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ColumnIdentity {
+    pub(crate) id: String,
+    /// The names under which a rule hid the values that this column holds or may hold.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    hidden_as: Vec<FormerName>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+struct FormerName {
+    pdb: Option<String>,
+    owner: String,
+    table: String,
+    column: String,
+}
+
+/// A column's name and the name of its table, as column rules match them.
+pub(crate) struct RuleName<'a> {
+    pub(crate) table: TableName,
+    pub(crate) column: &'a str,
+}
+
+/// The earlier version from which a new one takes its ids and hidden columns.
+#[derive(Clone, Copy)]
+pub(crate) enum Predecessor<'a> {
+    None,
+    /// The same table, possibly under another name.
+    Same(&'a LayoutVersion),
+    /// Another table, whose rows the new one may have copied.
+    Other(&'a LayoutVersion),
+}
+
+impl LayoutVersion {
+    /// Returns a column's present name, then the names under which rules have hidden its values.
+    pub(crate) fn rule_names<'a>(&'a self, column: &'a str) -> impl Iterator<Item = RuleName<'a>> {
+        let former = self.identity.columns.get(column).into_iter().flat_map(|own| &own.hidden_as);
+        let former = former.map(|FormerName { pdb, owner, table, column }| RuleName {
+            table: TableName { pdb: pdb.clone(), owner: owner.clone(), table: table.clone() },
+            column,
+        });
+        std::iter::once(RuleName { table: self.table.clone(), column }).chain(former)
+    }
+
+    /// Gives a version from release 0.2.0 ids that depend only on its names.
+    pub(crate) fn adopt_ids(&mut self) {
+        if self.identity.table.is_none() {
+            let own = |name: &String| ColumnIdentity { id: new_id(&[name]), hidden_as: Vec::new() };
+            let names = self.columns.iter().map(|column| &column.name);
+            self.identity.columns = names.map(|name| (name.clone(), own(name))).collect();
+            self.identity.table = Some(new_id(&[&self.table.described()]));
+        }
+    }
+
+    /// Assigns the ids of a new version. `edit` is the statement that leads to it.
+    pub(crate) fn identify(
+        &mut self,
+        before: Predecessor<'_>,
+        edit: &ColumnEdit,
+        hides: &IsExcluded,
+    ) {
+        let origin = format!("{}/{}/{}", self.table.described(), self.number, self.from);
+        let own =
+            |name: &String| ColumnIdentity { id: new_id(&[&origin, name]), hidden_as: Vec::new() };
+        let names = self.columns.iter().map(|column| &column.name);
+        self.identity = Identity {
+            table: Some(new_id(&[&origin])),
+            revision: 1,
+            columns: names.map(|name| (name.clone(), own(name))).collect(),
+            ..Identity::default()
+        };
+        match before {
+            Predecessor::None => {}
+            Predecessor::Same(before) => self.continue_from(before, edit, hides),
+            Predecessor::Other(before) => self.replace(before, hides),
+        }
+    }
+
+    fn continue_from(&mut self, before: &Self, edit: &ColumnEdit, hides: &IsExcluded) {
+        let kept = kept_columns(before, self, edit);
+        let (mut dropped, mut lost, mut has_vanished) =
+            (before.identity.dropped.clone(), Vec::new(), false);
+        let mut dropped_now = 0;
+        for (index, old) in before.columns.iter().enumerate() {
+            let hidden = before.hidden_names(&old.name, hides);
+            let id = before.identity.columns.get(&old.name).map(|own| own.id.clone());
+            if let ColumnEdit::Rename { from, to } = edit
+                && *from == old.name
+            {
+                self.hide(to, &hidden);
+            }
+            if let Some(name) = kept.get(&old.name) {
+                self.hide(name, &hidden);
+                if let Some((own, id)) = self.identity.columns.get_mut(name).zip(id) {
+                    own.id = id;
+                }
+                // Columns never move, so a later statement may have given the name to another one.
+                let has_moved = self.position(name) != Some(index - dropped_now);
+                lost.extend(
+                    hidden.into_iter().filter(|_| has_moved && *edit != ColumnEdit::Reorder),
+                );
+            } else if matches!(edit, ColumnEdit::Drop(_))
+                && edit.frees(&old.name)
+                && self.column(&old.name).is_none()
+            {
+                dropped.extend(id);
+                dropped_now += 1;
+            } else {
+                has_vanished = true;
+                self.hide(&old.name, &hidden);
+                lost.extend(hidden);
+            }
+        }
+        if has_vanished {
+            lost.extend(before.identity.lost.iter().cloned());
+        }
+        let names = self.columns.iter().map(|column| column.name.clone());
+        let new: Vec<String> =
+            names.filter(|name| kept.values().all(|kept| kept != name)).collect();
+        self.withhold(&new, &lost);
+        lost.sort();
+        lost.dedup();
+        self.identity = Identity {
+            table: before.identity.table.clone(),
+            revision: before.identity.revision.saturating_add(1),
+            columns: std::mem::take(&mut self.identity.columns),
+            is_unproven: has_vanished && !new.is_empty(),
+            dropped,
+            lost,
+        };
+    }
+
+    /// Hides by name what a replaced table hid. A new name where a hidden one is missing is withheld.
+    pub(crate) fn replace(&mut self, before: &Self, hides: &IsExcluded) {
+        for (index, old) in before.columns.iter().enumerate() {
+            let hidden = before.hidden_names(&old.name, hides);
+            self.hide(&old.name, &hidden);
+            let successor = self.columns.get(index).map(|column| column.name.clone());
+            let successor = successor.filter(|name| before.column(name).is_none());
+            if self.column(&old.name).is_none() {
+                self.withhold(successor.as_slice(), &hidden);
+            }
+        }
+    }
+
+    fn withhold(&mut self, columns: &[String], names: &[FormerName]) {
+        columns.iter().for_each(|column| self.hide(column, names));
+    }
+
+    fn hide(&mut self, column: &str, names: &[FormerName]) {
+        if let Some(own) = self.identity.columns.get_mut(column) {
+            own.hidden_as.extend_from_slice(names);
+            own.hidden_as.sort();
+            own.hidden_as.dedup();
+        }
+    }
+
+    /// Returns the names under which a rule hides a column now.
+    fn hidden_names(&self, column: &str, hides: &IsExcluded) -> Vec<FormerName> {
+        // An include list that omits a whole table says nothing about its columns.
+        let is_omitted = || self.columns.iter().all(|column| hides(&self.table, &column.name));
+        let names = self.rule_names(column).enumerate();
+        let names = names.filter(|(index, name)| {
+            hides(&name.table, name.column) && (*index > 0 || !is_omitted())
+        });
+        let former = |(_, RuleName { table: TableName { pdb, owner, table }, column }): (
+            _,
+            RuleName<'_>,
+        )| { FormerName { pdb, owner, table, column: column.to_owned() } };
+        names.map(former).collect()
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name == name)
+    }
+}
+
+/// Returns the new name of each column that keeps its id, by its old name.
+fn kept_columns(
+    before: &LayoutVersion,
+    after: &LayoutVersion,
+    edit: &ColumnEdit,
+) -> BTreeMap<String, String> {
+    let new_name = |old: &String| match edit {
+        ColumnEdit::Rename { from, to } if from == old && before.column(to).is_none() => {
+            Some(to.clone())
+        }
+        _ => (!edit.frees(old)).then(|| old.clone()),
+    };
+    let candidates = before.columns.iter().filter_map(|old| {
+        let name = new_name(&old.name)?;
+        Some((after.position(&name)?, old.name.clone(), name))
+    });
+    let candidates: Vec<_> = candidates.collect();
+    let mut order: Vec<usize> = candidates.iter().map(|(position, ..)| *position).collect();
+    order.sort_unstable();
+    let in_order = candidates.into_iter().zip(order);
+    let in_order = in_order
+        .filter(|((position, ..), expected)| position == expected || *edit == ColumnEdit::Reorder);
+    in_order.map(|((_, old, new), _)| (old, new)).collect()
+}
+
+#[cfg(test)]
+mod tests;
