@@ -1,5 +1,6 @@
 //! The error codes of this connector, and the errors that several parts share.
 
+use highwater_cdc::source::Dialect;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
 /// The connector's stable error codes. `highwater explain CODE` describes each one.
@@ -22,18 +23,17 @@ pub mod code {
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-pub(crate) fn patch(setting: &str) -> String {
-    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
-}
+pub(crate) static DIALECT: Dialect = Dialect {
+    config_code: code::CONFIG,
+    connection_code: code::CONNECTION,
+    offset_code: code::OFFSET,
+    value_code: code::VALUE,
+    check_condition: crate::settings::check_condition,
+};
 
 /// Returns an error that is retried.
 pub(crate) fn transient(what: impl Into<String>) -> ConnectorError {
-    ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
-}
-
-pub(crate) fn wrong_config(what: impl Into<String>) -> ConnectorError {
-    let remedy = "fix the configuration and restart the connector";
-    ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
+    DIALECT.transient(what)
 }
 
 /// Returns the error for a position from which the connector cannot resume.

@@ -3,12 +3,19 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`: the configuration, under Debezium's names.
-//! - `position`: LSNs and the stored offset.
-//! - `schema`: capture instances, column types, and rows in the terms of `highwater_cdc`.
-//! - `server`: the connection, all T-SQL, and the catalog.
-//! - `delivery`: the merge of the change tables, the records, and the stored state of the tables.
-//! - `preflight`: the checks before a start, for the doctor, and of operators' requests.
-//! - `engine`: the loop that joins all this.
+//! - `preflight`: the checks before a start, for the doctor, and of a moved offset.
+//! - `client`: the connection, and all T-SQL.
+//! - `catalog`: capture instances, commits, and the capture job.
+//! - `schema`: column types, and rows in the terms of `highwater_cdc`.
+//! - `offset`: LSNs and the stored offset.
+//! - `startup`: resuming at an offset, or beginning.
+//! - `changes`: windows of transactions, merged from the change tables.
+//! - `snapshot`: the chunks of a table.
+//! - `tracking`: the comparison of the catalog with what consumers have, and the stored state.
+//! - `output`: table versions, and SQL Server's part of the records.
+//! - `monitor`: the status.
+//!
+//! `connector` and `source` connect these to `highwater_cdc::source`, which runs the loop.
 //!
 //! ```
 //! use highwater_connector::SourceConnector as _;
@@ -25,16 +32,21 @@
 //! assert_eq!(connector.partition(&config).0["database"], "Shop");
 //! ```
 
+mod catalog;
+mod changes;
+mod client;
 mod connector;
-mod delivery;
-mod engine;
 mod error;
-mod position;
+mod monitor;
+mod offset;
+mod output;
 mod preflight;
 mod schema;
-mod server;
 mod settings;
-mod task;
+mod snapshot;
+mod source;
+mod startup;
+mod tracking;
 
 pub use connector::SqlServerConnector;
 pub use error::code;

@@ -6,6 +6,8 @@
 //! later one. Each row's position stores the row as its table's frontier, and a restart continues
 //! after the last durable row.
 //!
+//! Only Oracle reads snapshots this way. A new source uses [`source`](crate::source) instead.
+//!
 //! [`SnapshotEngine`] makes these decisions and does no I/O. The source runs the queries, and
 //! stores the [`Progress`] in its offset. The source must be able to name, for each chunk, a point in
 //! its log that separates the commits that the query saw from those that it did not.

@@ -1,65 +1,18 @@
-//! The checks before a start, the doctor, and the checks of operators' requests.
+//! The checks before a start, the doctor, and the checks of a moved offset.
 
-pub(crate) mod instances;
 pub(crate) mod move_plan;
-pub(crate) mod request;
 pub(crate) mod row_security;
 pub(crate) mod tables;
 
+use highwater_cdc::source::{SnapshotMode, StoredOffset as _};
 use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
 
-use crate::error::{Result, code, lost_position, unprepared, wrong_config};
-use crate::position::{Lsn, Offset};
-use crate::server::history::{self, Clock};
-use crate::server::sql::{self, remedy};
-use crate::server::{Catalog, Connection, Database, NO_TLS, capture_job, user_tables};
-use crate::settings::{Settings, SnapshotMode};
-
-/// A connection to a database that has CDC, and its catalog.
-pub(crate) struct Session {
-    pub(crate) connection: Connection,
-    pub(crate) database: Database,
-    pub(crate) clock: Clock,
-    pub(crate) catalog: Catalog,
-}
-
-impl Session {
-    pub(crate) async fn open(settings: &Settings) -> Result<Self> {
-        let mut connection = Connection::open(&settings.login).await?;
-        let database = Database::read(&mut connection).await?;
-        if !database.has_cdc {
-            let all = user_tables(&mut connection).await?;
-            let mut sql = vec![remedy::ENABLE_DATABASE.to_owned()];
-            sql.extend(tables::untracked(settings, &all).into_iter().map(remedy::enable_table));
-            sql.extend((database.user != "dbo").then(|| database.grant_select("SCHEMA::cdc")));
-            let what = format!("change data capture is not enabled in database {}", database.name);
-            return Err(unprepared(code::CDC_DISABLED, what, remedy::within(&database.name, sql)));
-        }
-        let (clock, mut catalog) =
-            (Clock::read(&mut connection, settings).await?, Catalog::default());
-        catalog.refresh(&mut connection, settings).await.map_err(|it| database.cdc_failure(it))?;
-        Ok(Self { connection, database, clock, catalog })
-    }
-
-    /// Checks an offset without the stored state of the tables.
-    pub(crate) async fn check(&mut self, offset: &Offset) -> Result<()> {
-        let oldest = history::compare(&mut self.connection, &self.database, offset).await?;
-        let whole = || {
-            Some(instances::cleaned(&format!("database {}", self.database.name), offset, oldest?))
-        };
-        instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
-    }
-
-    /// Sets the offset's anchor to the `cdc.lsn_time_mapping` row of its commit, if the offset has
-    /// no anchor and the row exists.
-    pub(crate) async fn anchor(&mut self, offset: &mut Offset) -> Result<()> {
-        if offset.anchor.is_none() {
-            let next = history::commits(&mut self.connection, offset.lsn, 1).await?.pop();
-            offset.anchor = next.filter(|it| it.lsn == offset.lsn);
-        }
-        Ok(())
-    }
-}
+use crate::catalog::{Database, Session, capture_job, user_tables};
+use crate::client::NO_TLS;
+use crate::client::sql::{self, remedy};
+use crate::error::{DIALECT, Result, code, lost_position};
+use crate::offset::{Lsn, Offset};
+use crate::settings::Settings;
 
 /// Validates and parses the stored offset. Returns `None` if the connector starts over.
 pub(crate) fn stored_offset(
@@ -67,7 +20,7 @@ pub(crate) fn stored_offset(
     stored: Option<&SourceOffset>,
 ) -> Result<Option<Offset>> {
     stored.map_or(Ok(()), |it| check_formats(settings, it))?;
-    stored.map_or(Ok(None), Offset::read).map_err(|why| {
+    stored.map_or(Ok(None), Offset::parse).map_err(|why| {
         lost_position(code::OFFSET, format!("the stored offset cannot be read: {why}"))
     })
 }
@@ -77,8 +30,8 @@ pub(crate) fn stored_offset(
 fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
     let is_debeziums =
         offset.0.contains_key("event_serial_no") && !offset.0.contains_key("version");
-    match is_debeziums && settings.modes.is_none() {
-        true => Err(wrong_config(
+    match is_debeziums && settings.source.modes.is_none() {
+        true => Err(DIALECT.wrong_config(
             "the offset is Debezium's, so debezium.defaults=true or all format keys must be set",
         )),
         false => Ok(()),
@@ -109,7 +62,7 @@ pub(crate) async fn examine(
 ) -> Result<Vec<Finding>> {
     let (mut session, offset) = (Session::open(settings).await?, stored_offset(settings, stored)?);
     let mut errors: Vec<ConnectorError> = Vec::new();
-    let resumes = matches!(settings.snapshot, SnapshotMode::Initial | SnapshotMode::NoData);
+    let resumes = matches!(settings.source.snapshot, SnapshotMode::Initial | SnapshotMode::NoData);
     match &offset {
         Some(offset) if resumes => errors.extend(session.check(offset).await.err()),
         _ => {}
@@ -119,7 +72,7 @@ pub(crate) async fn examine(
     if offset.is_none() {
         errors.extend(tables::missing(settings, database, &all));
     }
-    errors.extend(tables::unreadable(settings, (database, catalog), connection).await?);
+    errors.extend(tables::unreadable(settings, database, catalog, connection).await?);
     if let Some(error) = errors.iter().find(|it| it.retry == Retry::Backoff) {
         return Err(error.clone());
     }
@@ -129,13 +82,13 @@ pub(crate) async fn examine(
         let reason = "anyone on the network path can read the password";
         Finding::new(Severity::Warning, code::ADVICE, NO_TLS, reason, remedy)
     }));
-    let job = capture_job::read(connection, (database, clock), settings).await?;
+    let job = capture_job::read(connection, database, clock, settings).await?;
     findings.extend(job.stall.map(|why| stopped_job(database, &why)));
     if errors.is_empty() {
         let first = offset.as_ref().map_or(Lsn::ZERO, Offset::first_unread);
-        findings.extend(tables::warnings(settings, (database, catalog), &all, first));
+        findings.extend(tables::warnings(settings, database, catalog, &all, first));
     }
-    if settings.snapshot != SnapshotMode::NoData {
+    if settings.source.snapshot.reads_data() {
         findings.extend(row_security::warning(settings, database, connection).await?);
     }
     let mut note = |what: &str, reason, sql| {
@@ -149,7 +102,7 @@ pub(crate) async fn examine(
             vec![remedy::grant("VIEW DATABASE STATE", &database.user)],
         );
     }
-    if !database.allows_snapshots && settings.snapshot != SnapshotMode::NoData {
+    if !database.allows_snapshots && settings.source.snapshot.reads_data() {
         note(
             "the database does not allow snapshot isolation",
             "snapshots may wait for writers, and briefly lock the rows that they read",

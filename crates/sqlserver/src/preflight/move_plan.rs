@@ -1,17 +1,19 @@
 //! Checks and plans an operator's move of the offset (rule P8).
 
+use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{
     ConnectorError, ErrorKind, MovePlan, MoveTarget, OffsetChange, OffsetDecision, Position as _,
     RecordCount, Redelivery, RedeliveryCount, SourceOffset,
 };
 
-use super::instances::{choose, cleaned};
-use super::{Session, check_formats};
+use super::check_formats;
+use crate::catalog::{Session, history};
+use crate::client::sql;
 use crate::error::{Result, code};
-use crate::position::{FIELDS, Lsn, Offset};
+use crate::offset::{FIELDS, Lsn, Offset};
 use crate::schema::clock_text;
-use crate::server::{history, sql};
-use crate::settings::{Settings, SnapshotMode};
+use crate::settings::Settings;
+use crate::tracking::instances::{Known, choose, cleaned};
 
 const HOW: &str = "specify the commit LSN of the last transaction that is to count as delivered";
 
@@ -42,7 +44,7 @@ pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<
 
 /// Parses the stored offset. An unreadable one counts as absent, so that it can be replaced.
 fn read(stored: Option<&SourceOffset>) -> Option<Offset> {
-    Offset::read(stored?).ok()?
+    Offset::parse(stored?).ok()?
 }
 
 async fn checked(
@@ -57,7 +59,7 @@ async fn checked(
     if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
         return Err(MoveTarget::refused(stray, HOW));
     }
-    let wanted = Offset::read(given)
+    let wanted = Offset::parse(given)
         .map_err(|why| MoveTarget::refused(format!("the offset cannot be used: {why}"), HOW))?;
     let Some(mut offset) = wanted else { return Ok(None) };
     let current = read(current).unwrap_or_default();
@@ -94,7 +96,7 @@ pub(crate) async fn plan(
     current: Option<&SourceOffset>,
     target: &MoveTarget,
 ) -> Result<MovePlan> {
-    let starting_over = MovePlan::starting_over(settings.snapshot != SnapshotMode::NoData);
+    let starting_over = MovePlan::starting_over(settings.source.snapshot.reads_data());
     if matches!(target, MoveTarget::Delete | MoveTarget::Snapshot) {
         return Ok(starting_over);
     }
@@ -149,7 +151,9 @@ async fn skipped(session: &mut Session, from: &Offset, to: Lsn) -> Result<Record
         return Ok(RecordCount::Exact(0));
     }
     for (_, instances) in session.catalog.tables() {
-        let Some((instance, _)) = choose(&instances, None, from.first_unread()) else { continue };
+        let Some((instance, _)) = choose(&instances, Known::Never, from.first_unread()) else {
+            continue;
+        };
         is_exact &= instance.start <= from.first_unread();
         let row = session.connection.one(sql::count_changes(&instance.name, from.lsn, to)).await?;
         count += row.number(0).unwrap_or(0).unsigned_abs();

@@ -1,12 +1,15 @@
 //! Detects row-level security, which filters snapshots without an error, but not change tables.
 
+use highwater_cdc::source::patch_command;
 use highwater_connector::{ConnectorError, ErrorKind, Finding};
 
 use super::advice;
-use crate::error::{Result, code, patch};
+use crate::catalog::Database;
+use crate::client::Connection;
+use crate::client::sql::{self, remedy};
+use crate::error::{Result, code};
+use crate::output::Table;
 use crate::schema::{Instance, TableName};
-use crate::server::sql::{self, remedy};
-use crate::server::{Connection, Database};
 use crate::settings::{POLICY_EXEMPT, Settings};
 
 /// Returns the error for a table that has a filter policy. No query can tell whether the policy's
@@ -14,22 +17,23 @@ use crate::settings::{POLICY_EXEMPT, Settings};
 pub(crate) async fn filtered(
     settings: &Settings,
     connection: &mut Connection,
-    (name, instance): (&TableName, &Instance),
+    name: &TableName,
+    instance: &Instance,
 ) -> Result<Option<ConnectorError>> {
-    if settings.is_policy_exempt || settings.is_signal_table(&name.plain()) {
+    if settings.is_policy_exempt || settings.is_signal_table(name) {
         return Ok(None);
     }
-    let policy = connection.one(sql::filter_policy(instance.source)).await?.text(0);
+    let policy = connection.one(sql::filter_policy(instance.source.id)).await?.text(0);
     Ok(policy.map(|policy| {
-        let (table, user) = (name.qualified(), &settings.login.user);
+        let user = &settings.login.user;
         let what = format!(
-            "row-level security policy {policy} filters {table}, so its snapshot may lack rows"
+            "row-level security policy {policy} filters {name}, so its snapshot may lack rows"
         );
         let setting = format!("{POLICY_EXEMPT}=true");
         let remedy = format!(
             "make the policy's function accept all rows for login {user}, and set {setting} to \
              confirm that; then: {}",
-            patch(&setting)
+            patch_command(&setting)
         );
         ConnectorError::stop(code::PERMISSION, ErrorKind::Source, what, remedy)
     }))
@@ -40,7 +44,7 @@ async fn may_be_hidden(settings: &Settings, connection: &mut Connection) -> Resu
     if settings.is_policy_exempt {
         return Ok(false);
     }
-    let rights = connection.one(sql::SEES_POLICIES).await?;
+    let rights = connection.one(sql::SEES_DEFINITIONS).await?;
     Ok(!rights.flag(0) && !rights.flag(1))
 }
 
@@ -69,9 +73,10 @@ fn lacks_rows(visible: u64, stored: u64) -> bool {
 
 /// Returns the error for a snapshot of `rows` rows that a hidden policy has evidently filtered.
 pub(crate) async fn incomplete(
-    (settings, database): (&Settings, &Database),
+    settings: &Settings,
+    database: &Database,
     connection: &mut Connection,
-    (name, instance): (&TableName, &Instance),
+    Table { name, instance, .. }: &Table,
     rows: u64,
 ) -> Result<Option<ConnectorError>> {
     // A DENY on a policy or its schema hides it even from a user with the database's grant.
@@ -82,20 +87,19 @@ pub(crate) async fn incomplete(
         let number = connection.one(query).await?.number(0);
         Ok(number.and_then(|it| it.try_into().ok()).unwrap_or(0))
     };
-    let before = count(sql::stored_rows(instance.source)).await?;
+    let before = count(sql::stored_rows(instance.source.id)).await?;
     if !lacks_rows(rows, before) {
         return Ok(None);
     }
     // The table may have grown during the snapshot.
     let visible = count(sql::visible_rows(name)).await?;
-    let stored = count(sql::stored_rows(instance.source)).await?.min(before);
+    let stored = count(sql::stored_rows(instance.source.id)).await?.min(before);
     if !lacks_rows(visible, stored) {
         return Ok(None);
     }
     let what = format!(
-        "can read only {visible} of about {stored} rows of {}, and cannot see whether a \
-         row-level security policy hides the others",
-        name.qualified()
+        "can read only {visible} of about {stored} rows of {name}, and cannot see whether a \
+         row-level security policy hides the others"
     );
     let mut error = database.denied(&what, reveal(database));
     if !may_be_hidden(settings, connection).await? {

@@ -1,27 +1,29 @@
 //! Compares the configuration with the tables and their capture instances.
 
 use highwater_cdc::filter::work_table_notice;
+use highwater_cdc::source::Name as _;
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
-use super::instances::choose;
 use super::{advice, row_security};
-use crate::delivery::describe;
-use crate::error::{Result, code, unprepared, wrong_config};
-use crate::position::Lsn;
-use crate::schema::{Instance, TableName, UserTables};
-use crate::server::sql::{self, remedy};
-use crate::server::{Catalog, Connection, Database};
-use crate::settings::{Settings, SnapshotMode};
+use crate::catalog::{Catalog, Database};
+use crate::client::Connection;
+use crate::client::sql::{self, remedy};
+use crate::error::{DIALECT, Result, code, unprepared};
+use crate::offset::Lsn;
+use crate::output::delivered_columns;
+use crate::schema::{Instance, TableName, UserTable};
+use crate::settings::Settings;
+use crate::tracking::instances::{Known, choose};
 
 /// Returns the selected tables that have no capture instance.
-pub(super) fn untracked<'a>(settings: &Settings, all: &'a UserTables) -> Vec<&'a TableName> {
-    let selected = all.iter().filter(|(name, _)| settings.selects(name, all));
-    selected.filter(|(_, is_tracked)| !is_tracked).map(|it| &it.0).collect()
+pub(crate) fn untracked<'a>(settings: &Settings, all: &'a [UserTable]) -> Vec<&'a TableName> {
+    let selected = all.iter().filter(|table| settings.selects(&table.name, all));
+    selected.filter(|table| !table.is_tracked).map(|table| &table.name).collect()
 }
 
 fn listed(tables: &[&TableName]) -> String {
-    let names: Vec<_> = tables.iter().take(10).map(|it| it.qualified()).collect();
+    let names: Vec<_> = tables.iter().take(10).map(ToString::to_string).collect();
     let rest = tables.len() - names.len();
     names.join(", ") + &if rest > 0 { format!(" and {rest} more") } else { String::new() }
 }
@@ -31,10 +33,11 @@ fn listed(tables: &[&TableName]) -> String {
 pub(crate) fn missing(
     settings: &Settings,
     database: &Database,
-    all: &UserTables,
+    all: &[UserTable],
 ) -> Option<ConnectorError> {
     let names = |only_tracked: bool| -> Vec<String> {
-        let tables = all.iter().filter(|it| it.1 || !only_tracked).map(|it| &it.0);
+        let tables =
+            all.iter().filter(|table| table.is_tracked || !only_tracked).map(|table| &table.name);
         tables.filter(|name| settings.selects(name, all)).map(TableName::plain).collect()
     };
     // With several databases, a pattern may be meant for another one.
@@ -65,7 +68,8 @@ pub(crate) fn missing(
              exist, grant SELECT on them as a database administrator: {}",
             grants.join("; ")
         ),
-        ..wrong_config(format!("no table that user {user} can see in {name} matches {subject}"))
+        ..DIALECT
+            .wrong_config(format!("no table that user {user} can see in {name} matches {subject}"))
     })
 }
 
@@ -80,23 +84,26 @@ fn literal_name(pattern: &str) -> Option<TableName> {
 /// Tries to read each table, and returns the errors that a task would meet.
 pub(super) async fn unreadable(
     settings: &Settings,
-    (database, catalog): (&Database, &Catalog),
+    database: &Database,
+    catalog: &Catalog,
     connection: &mut Connection,
 ) -> Result<Vec<ConnectorError>> {
     let mut errors = Vec::new();
     for instance in catalog.tables().flat_map(|(_, instances)| instances) {
         let Some(name) = &instance.table else { continue };
         let layout = catalog.layout(instance, database);
-        match layout.and_then(|layout| describe(settings, name, layout).map(|_| layout)) {
-            Ok(layout) if settings.snapshot != SnapshotMode::NoData => {
+        let rules = &settings.source.options.columns;
+        match layout
+            .and_then(|layout| delivered_columns(settings, rules, name, layout).map(|_| layout))
+        {
+            Ok(layout) if settings.source.snapshot.reads_data() => {
                 let [_, list] = sql::select_lists(layout, |_| true);
                 let trial = sql::chunk((name, &list), (&[], &[]), None, Some(0));
                 match connection.all(trial).await {
                     Err(failure) if failure.is_denied() => errors.push(denied(database, name)),
                     other => drop(other?),
                 }
-                errors
-                    .extend(row_security::filtered(settings, connection, (name, instance)).await?);
+                errors.extend(row_security::filtered(settings, connection, name, instance).await?);
             }
             other => errors.extend(other.err()),
         }
@@ -107,15 +114,18 @@ pub(super) async fn unreadable(
 
 pub(crate) fn denied(database: &Database, name: &TableName) -> ConnectorError {
     let grant = database.grant_select(&sql::table(name));
-    database.denied(&format!("cannot read {}", name.qualified()), vec![grant])
+    database.denied(&format!("cannot read {name}"), vec![grant])
 }
 
-pub(super) fn with_large_columns<'a>(catalog: &'a Catalog, database: &Database) -> Option<&'a str> {
+pub(super) fn with_large_columns<'a>(
+    catalog: &'a Catalog,
+    database: &Database,
+) -> Option<&'a TableName> {
     let has_large = |instance: &&Instance| {
         let layout = catalog.layout(instance, database);
         layout.is_ok_and(|it| it.columns.iter().any(|column| column.sql_type.is_large()))
     };
-    catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|it| it.0)
+    catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|(name, _)| name)
 }
 
 fn work_tables(catalog: &Catalog) -> Option<Finding> {
@@ -128,8 +138,9 @@ fn work_tables(catalog: &Catalog) -> Option<Finding> {
 /// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
 pub(crate) fn warnings(
     settings: &Settings,
-    (database, catalog): (&Database, &Catalog),
-    all: &UserTables,
+    database: &Database,
+    catalog: &Catalog,
+    all: &[UserTable],
     first: Lsn,
 ) -> Vec<Finding> {
     let warning = |what: String, reason: &str, remedy: &str| {
@@ -163,13 +174,15 @@ pub(crate) fn warnings(
             continue;
         };
         let plain = [name.plain(), settings.full_name(&name.plain())];
-        for column in layout.columns.iter().map(|it| &it.name).chain(&layout.missing) {
+        let uncaptured = || layout.missing.iter().map(|column| &column.name);
+        for column in layout.columns.iter().map(|column| &column.name).chain(uncaptured()) {
             columns.extend(plain.iter().map(|table| format!("{table}.{column}")));
         }
         let old = instances.iter().find(|it| it.id != newest.id);
-        let is_switched = choose(&instances, None, first).is_some_and(|it| it.0.id == newest.id);
+        let is_switched = choose(&instances, Known::Never, first)
+            .is_some_and(|(chosen, _)| chosen.id == newest.id);
         let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));
-        let wanted = layout.missing.iter().filter(|it| settings.delivers(&name.plain(), it));
+        let wanted = uncaptured().filter(|column| settings.delivers(&name.plain(), column));
         let missing = wanted.map(String::as_str).collect::<Vec<_>>().join(", ");
         if !missing.is_empty() {
             let instance = &newest.name;
@@ -178,8 +191,8 @@ pub(crate) fn warnings(
             let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();
             let mut finding = advice(what, "their values are not delivered", database, sql);
             finding.remedy += &format!(
-                "; then, for the values in existing rows: highwater snapshot {CONNECTOR_NAME} {}",
-                shell_word(table)
+                "; then, if the status reports the table as stale: highwater snapshot {CONNECTOR_NAME} {}",
+                shell_word(&table.to_string())
             );
             findings.push(finding);
         } else if let Some((old, sql)) = old.zip(retire) {
@@ -199,7 +212,7 @@ pub(crate) fn warnings(
             ));
         }
     }
-    let unmatched = settings.options.columns.unmatched(&columns);
+    let unmatched = settings.source.options.columns.unmatched(&columns);
     findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");
         warning(what, "the rule has no effect", "write it as schema.table.column")

@@ -1,19 +1,20 @@
 //! Row images. A NULL in a change table does not always mean that the column was NULL.
 
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
+use highwater_cdc::source::{RowFault, SourceRow, SourceSettings, patch_command};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
 use tiberius::ColumnData;
 
-use super::value::{Style, is_null, text};
+use super::value::{Style, is_null, size, text};
 use super::{ChangeRow, Column, Layout};
-use crate::position::operation::{AFTER, BEFORE, DELETE};
+use crate::offset::operation::{AFTER, BEFORE, DELETE};
 
 /// The values of a layout's columns.
 pub(crate) type Values = Vec<ColumnData<'static>>;
 
 /// The reason that a row cannot be delivered.
 #[derive(Debug)]
-pub(crate) struct RowError(pub(crate) String);
+pub(crate) struct RowError(String);
 
 impl From<ValueError> for RowError {
     fn from(error: ValueError) -> Self {
@@ -94,5 +95,28 @@ impl Row for Image<'_> {
         };
         let invalid = || RowError(format!("column {:?} has an invalid value", column.name));
         text(value, style, &mut scratch.text).map(Cell::Text).ok_or_else(invalid)
+    }
+}
+
+impl SourceRow for Image<'_> {
+    fn size(self) -> usize {
+        size(self.values)
+    }
+
+    fn values(self) -> impl std::fmt::Debug {
+        self.values
+    }
+
+    /// A cause quotes a value only under Debezium's formats, whose topics have no gap records.
+    fn fault(RowError(cause): RowError, settings: &SourceSettings) -> RowFault {
+        let fix = match settings.modes {
+            None => "stop capturing the column or the table".to_owned(),
+            Some(_) => format!(
+                "for a time outside the years 1678 to 2261, which nanoseconds cannot hold, use text \
+                 for all times: {}",
+                patch_command("time.precision.mode=isostring")
+            ),
+        };
+        RowFault { cause, fix }
     }
 }

@@ -4,42 +4,37 @@ mod image;
 mod sql_type;
 mod value;
 
-use highwater_connector::qualified_name;
+pub(crate) use highwater_cdc::source::QualifiedName as TableName;
 
-use crate::position::{Lsn, RowKey};
-pub(crate) use image::{Image, RowError, Values};
+use crate::offset::{Lsn, RowKey};
+pub(crate) use image::{Image, Values};
 pub(crate) use sql_type::SqlType;
 pub(crate) use value::{Style, clock_micros, clock_text, offset_clock, size, text};
 
-/// The name of a table in its database.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct TableName {
-    pub(crate) schema: String,
-    pub(crate) table: String,
+/// The identity of a table, which a rename keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Object {
+    /// The `object_id`.
+    pub(crate) id: i32,
+    /// The creation time on the server's clock, in microseconds. It is 0 if the table is not visible.
+    pub(crate) created: i64,
 }
 
-impl TableName {
-    /// Returns the name that patterns are matched against.
-    pub(crate) fn plain(&self) -> String {
-        format!("{}.{}", self.schema, self.table)
-    }
-
-    /// Returns the name that is used in table descriptions, streams and the stored state.
-    pub(crate) fn qualified(&self) -> String {
-        qualified_name(&self.schema, &self.table)
-    }
+/// A table that the user can see.
+#[derive(Clone, Debug)]
+pub(crate) struct UserTable {
+    pub(crate) name: TableName,
+    pub(crate) object: Object,
+    /// Whether the table has a capture instance.
+    pub(crate) is_tracked: bool,
 }
-
-/// Tables, each with whether it has a capture instance.
-pub(crate) type UserTables = [(TableName, bool)];
 
 /// A capture instance: a row of `cdc.change_tables`. A table has at most two.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Instance {
     /// The object id of the change table.
     pub(crate) id: i32,
-    /// The object id of the source table.
-    pub(crate) source: i32,
+    pub(crate) source: Object,
     pub(crate) name: String,
     /// The lowest LSN from which the instance has changes (its low bound). CDC cleanup raises it
     /// before deleting rows.
@@ -49,9 +44,15 @@ pub(crate) struct Instance {
     pub(crate) role: Option<String>,
     /// The name of the source table. `None` if the user has no permission on the table.
     pub(crate) table: Option<TableName>,
-    /// The times at which the source table and the change table were last altered.
-    pub(crate) modified: [Option<i64>; 2],
+    /// The time at which the source table was last altered.
+    pub(crate) modified: Option<i64>,
+    /// The time at which the change table was last altered. A new value reloads the catalog.
+    pub(crate) change_table_modified: Option<i64>,
+    /// The commit LSN and the time of the last DDL statement that the capture job has seen.
     pub(crate) last_ddl: Option<Lsn>,
+    pub(crate) last_ddl_time: Option<i64>,
+    /// The number of DDL statements that have changed the type of a captured column.
+    pub(crate) type_changes: u32,
     /// Whether the user has `UNMASK` on the database.
     pub(crate) may_unmask: bool,
 }
@@ -59,6 +60,8 @@ pub(crate) struct Instance {
 /// A captured column.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Column {
+    /// The `column_id` in the source table, which is never used again.
+    pub(crate) id: i32,
     /// The name in the change table.
     pub(crate) name: String,
     /// The type in the change table.
@@ -71,6 +74,13 @@ pub(crate) struct Column {
     /// Whether the column has dynamic data masking, which applies unless the user has `UNMASK` on
     /// the database.
     pub(crate) is_masked: bool,
+}
+
+/// A column of the source table that a capture instance lacks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct UncapturedColumn {
+    pub(crate) id: i32,
+    pub(crate) name: String,
 }
 
 /// A column by which a snapshot pages, with its name and type in the source table.
@@ -97,7 +107,7 @@ pub(crate) struct Layout {
     /// The key columns that the key's index sorts in the opposite direction to its first column.
     pub(crate) reversed: Vec<usize>,
     /// The source table's columns that the instance lacks.
-    pub(crate) missing: Vec<String>,
+    pub(crate) missing: Vec<UncapturedColumn>,
     pub(crate) last_ddl: Option<Lsn>,
 }
 

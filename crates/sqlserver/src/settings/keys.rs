@@ -1,7 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
-use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
-use highwater_cdc::settings::{RECORD_LIMIT, topic_keys};
+use highwater_cdc::debezium::keys::{Ignored, Restricted};
+use highwater_cdc::source::keys as shared;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
 
 const TOPIC_NAMES: &str =
@@ -66,34 +66,12 @@ const IGNORED: &[Ignored] = &[
 /// The restricted and the ignored keys that only SQL Server has, for the manual.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
-fn is_own(name: &str) -> bool {
-    RESTRICTED.iter().any(|key| key.0 == name) || IGNORED.iter().any(|key| key.0.contains(&name))
-}
-
 pub(super) fn restricted() -> Vec<Restricted> {
-    let shared = common::RESTRICTED.iter().filter(|key| !is_own(key.0));
-    RESTRICTED.iter().chain(shared).copied().collect()
+    shared::restricted(RESTRICTED, IGNORED)
 }
 
-/// Returns the connector's configuration keys. A SQL Server key overrides a key of the same name
-/// that all connectors share.
 pub(crate) fn definition() -> ConfigDef {
-    let mut keys: Vec<ConfigKey> = Vec::new();
-    let all = [
-        login_keys(),
-        capture_keys(),
-        common::unimplemented(RESTRICTED, IGNORED),
-        vec![highwater_cdc::skip::KEY],
-        topic_keys(),
-        common::common(),
-        common::unimplemented(common::RESTRICTED, common::IGNORED),
-    ];
-    for key in all.concat() {
-        if keys.iter().all(|known| known.name != key.name) {
-            keys.push(key);
-        }
-    }
-    ConfigDef::new(keys)
+    shared::definition([login_keys(), capture_keys()].concat(), RESTRICTED, IGNORED)
 }
 
 fn login_keys() -> Vec<ConfigKey> {
@@ -137,9 +115,6 @@ fn login_keys() -> Vec<ConfigKey> {
         /// The time zone of the server's clock, such as Europe/Berlin, in which commit times are stored.
         /// Empty: the server's present offset from UTC, which is wrong for a backlog across a clock change.
         "database.server.timezone": String, Some(""), Low;
-        /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
-        /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.
-        "topic.prefix": String, None, High;
         /// The databases of one task. The connector sets it when it divides database.names among its tasks.
         "task.databases": List, Some(""), Low;
     }
@@ -148,7 +123,7 @@ fn login_keys() -> Vec<ConfigKey> {
 
 fn capture_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    use KeyType::{Boolean, Choice, Int, List, String};
+    use KeyType::{Boolean, Choice, Int, List};
     const MODES: &[&str] =
         &["initial", "initial_only", "always", "when_needed", "no_data", "schema_only", "recovery"];
     keys! {
@@ -157,8 +132,6 @@ fn capture_keys() -> Vec<ConfigKey> {
         "table.include.list": List, Some(""), High;
         /// Tables to exclude. Cannot be combined with table.include.list.
         "table.exclude.list": List, Some(""), Medium;
-        /// Operations that are not delivered, separated by commas: c (insert), u (update), d (delete), or none.
-        "skipped.operations": List, Some("none"), Low;
         /// initial: each table is read when it becomes captured. initial_only: the connector stops reading
         /// when that is done. when_needed: as initial, and a cleaned position or a restored database causes a
         /// new snapshot. always: the connector starts over at every start. no_data, and the other values:
@@ -167,11 +140,10 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Confirms that row-level security hides no row from the login. Otherwise, a snapshot of a table
         /// with a filter policy is refused.
         "snapshot.row.security.exempt": Boolean, Some("false"), Low;
-        /// Rows in one chunk of a snapshot. A chunk also ends at 16 MB.
-        "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
-        /// The response when a table's changes were lost because its capture instance was replaced. snapshot:
-        /// the table is read again. warn: the status reports the table as stale. fail: the task stops. Empty:
-        /// snapshot, or fail with snapshot.mode no_data or with transforms.
+        /// The response when a table's changes were lost with its capture instance, or its values changed
+        /// without row events. snapshot: the table is read again. warn: the status reports the table as stale.
+        /// fail: as warn, but lost changes stop the task. Empty: snapshot, or fail with snapshot.mode no_data
+        /// or with transforms.
         "table.change.handling.mode": Choice(&["", "snapshot", "warn", "fail"]), Some(""), Medium;
         /// Pause between two polls of a database without a backlog, in milliseconds.
         "poll.interval.ms": Int { min: 1, max: 3_600_000 }, Some("500"), Low;
@@ -181,12 +153,6 @@ fn capture_keys() -> Vec<ConfigKey> {
         "streaming.fetch.size": Int { min: 0, max: 1_000_000 }, Some("0"), Low;
         /// The capture job is reported as stopped if it has not scanned the log for this many milliseconds.
         "capture.stall.timeout.ms": Int { min: 200, max: 604_800_000 }, Some("60000"), Low;
-        /// With converters: the placeholder for a value that the change table lacks. The hw.states header
-        /// lists the affected columns.
-        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
-        /// Largest record in bytes, with key and headers. A larger one stops the task, unless errors.tolerance
-        /// is all. The trail is created with this limit.
-        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
     }
     .into()
 }

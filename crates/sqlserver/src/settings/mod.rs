@@ -6,16 +6,16 @@ pub(crate) mod url;
 use std::time::Duration;
 
 use highwater_cdc::debezium::Options;
-use highwater_cdc::encode::ValueModes;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_cdc::schema::{ColumnSchema, LogicalType};
-use highwater_cdc::settings::{self as shared, ChangeHandling, RECORD_LIMIT, Skipped};
-use highwater_connector::{CONNECTOR_NAME, Config, ConnectorError, Problem, Topics, patterns};
+use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
+use highwater_cdc::settings as shared;
+use highwater_cdc::source::{Name as _, SourceSettings, name_filter};
+use highwater_connector::{Config, Problem, Topics};
 use jiff::tz::TimeZone;
 use tiberius::{AuthMethod, EncryptionLevel};
 
-use crate::error::{Result, patch, wrong_config};
-use crate::schema::{TableName, UserTables};
+use crate::error::{DIALECT, Result};
+use crate::schema::{Object, TableName, UserTable};
 pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
 
@@ -25,16 +25,6 @@ pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
 /// The size of the range of table versions that each database gets when several databases share one
 /// schema topic.
 pub(crate) const VERSIONS: u32 = 10_000;
-
-/// The value of `snapshot.mode`, which determines when the connector takes snapshots on its own.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SnapshotMode {
-    Initial,
-    InitialOnly,
-    WhenNeeded,
-    Always,
-    NoData,
-}
 
 /// The address and the credentials of one database.
 #[derive(Clone)]
@@ -52,98 +42,77 @@ pub(crate) struct Login {
 
 /// The checked configuration of one database.
 #[derive(Clone)]
-pub(crate) struct Settings {
+pub struct Settings {
+    pub(crate) source: SourceSettings,
     pub(crate) login: Login,
-    pub(crate) prefix: String,
-    /// The prefix of the state and signals topics.
-    pub(crate) scope: String,
     /// The number that is added to the versions of this database's tables.
     pub(crate) version_base: u32,
-    pub(crate) is_per_table: bool,
-    pub(crate) tombstones: bool,
     pub(crate) tables: NameFilter,
-    pub(crate) modes: Option<ValueModes>,
-    pub(crate) options: Options,
-    pub(crate) skipped: Skipped,
-    pub(crate) snapshot: SnapshotMode,
     /// Whether the operator has confirmed that row-level security hides no row from the user.
     pub(crate) is_policy_exempt: bool,
-    pub(crate) handling: ChangeHandling,
     pub(crate) zone: Option<TimeZone>,
-    pub(crate) chunk_rows: usize,
     pub(crate) page_rows: usize,
     pub(crate) window_transactions: usize,
     pub(crate) poll_interval: Duration,
     pub(crate) stall_timeout: Duration,
-    pub(crate) placeholder: String,
-    pub(crate) record_limit: usize,
+}
+
+impl AsRef<SourceSettings> for Settings {
+    fn as_ref(&self) -> &SourceSettings {
+        &self.source
+    }
 }
 
 impl Settings {
     pub(crate) fn new(config: &Config) -> Result<Self> {
-        shared::check(config).map_err(wrong_config)?;
-        let of_key =
-            |problem: Problem| wrong_config(format!("{} {}", problem.key, problem.message));
-        let (options, tables, zone) = checked(config).map_err(of_key)?;
-        let (is_per_table, database) = (shared::is_per_table(config), database(config));
-        let size = |key: &str| usize::try_from(config.int(key)).unwrap_or(usize::MAX);
-        let size_or = |key: &str, zero| Some(size(key)).filter(|it| *it > 0).unwrap_or(zero);
-        let snapshot = match config.text("snapshot.mode") {
-            "initial" => SnapshotMode::Initial,
-            "initial_only" => SnapshotMode::InitialOnly,
-            "when_needed" => SnapshotMode::WhenNeeded,
-            "always" => SnapshotMode::Always,
-            _ => SnapshotMode::NoData,
+        let (options, tables, zone) =
+            checked(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
+        let (mut source, database) =
+            (SourceSettings::new(config, options, &DIALECT)?, database(config));
+        source.scope = scope(config, database);
+        source.table_prefix = format!("{}.{database}", source.prefix);
+        let size_or = |key: &str, if_zero| match config.int(key) {
+            0 => if_zero,
+            size => usize::try_from(size).unwrap_or(usize::MAX),
         };
-        // A second snapshot repairs a table only where consumers learn of the vanished rows (rule R7).
-        let repairs = snapshot != SnapshotMode::NoData && options.has_row_keys();
         let has_several = config.list("database.names").len() > 1;
         Ok(Self {
+            source,
             login: login(config),
-            prefix: config.text("topic.prefix").to_owned(),
-            scope: scope(config, database),
             version_base: if has_several { version_base(database) } else { 0 },
-            is_per_table,
-            tombstones: config.text("tombstones.on.delete") != "false",
             tables,
-            modes: ValueModes::read(config, is_per_table).map_err(wrong_config)?,
-            options,
-            skipped: Skipped::of(config),
-            snapshot,
             is_policy_exempt: config.flag(POLICY_EXEMPT),
-            handling: match config.text("table.change.handling.mode") {
-                "snapshot" => ChangeHandling::Snapshot,
-                "" if repairs => ChangeHandling::Snapshot,
-                "warn" => ChangeHandling::Warn,
-                _ => ChangeHandling::Fail,
-            },
             zone,
-            chunk_rows: size("incremental.snapshot.chunk.size"),
             page_rows: size_or("streaming.fetch.size", 5_000),
             window_transactions: size_or("max.iteration.transactions", 100_000),
             poll_interval: config.millis("poll.interval.ms"),
             stall_timeout: config.millis("capture.stall.timeout.ms"),
-            placeholder: config.text("unavailable.value.placeholder").to_owned(),
-            record_limit: size(RECORD_LIMIT),
         })
     }
 
+    /// Shortens the connect timeout for an operator's request. The worker gives up after 12 s, and
+    /// its own error cannot name the address.
+    pub(crate) const fn for_operator(mut self) -> Self {
+        self.login.connect_timeout = Duration::from_secs(10);
+        self
+    }
+
     /// Returns true if the table is to be captured, in a database that has `all` tables.
-    pub(crate) fn selects(&self, name: &TableName, all: &UserTables) -> bool {
-        let plain = name.plain();
-        self.tables.accepts(&plain) && !self.is_work_table(name, all)
-            || self.is_signal_table(&plain)
+    pub(crate) fn selects(&self, name: &TableName, all: &[UserTable]) -> bool {
+        self.tables.accepts(&name.plain()) && !self.is_work_table(name, all)
+            || self.is_signal_table(name)
     }
 
     /// Returns true if the table matches the table patterns but is excluded anyway: it is a
     /// temporary work table of a table-rebuild tool, and only a wildcard selects it.
-    pub(crate) fn is_left_out(&self, name: &TableName, all: &UserTables) -> bool {
+    pub(crate) fn is_left_out(&self, name: &TableName, all: &[UserTable]) -> bool {
         self.tables.accepts(&name.plain()) && !self.selects(name, all)
     }
 
-    fn is_work_table(&self, name: &TableName, all: &UserTables) -> bool {
-        let exists =
-            |table: &str| all.iter().any(|(it, _)| it.schema == name.schema && it.table == table);
+    fn is_work_table(&self, name: &TableName, all: &[UserTable]) -> bool {
+        let exists = |table: &str| {
+            all.iter().any(|other| other.name.schema == name.schema && other.name.table == table)
+        };
         WorkTable::recognize(Engine::SqlServer, &name.schema, &name.table)
             .is_some_and(|work| work.original.is_none_or(exists))
             && !self.tables.include.spells_out(&name.plain(), &name.table)
@@ -152,14 +121,14 @@ impl Settings {
     /// Returns false if the column lists exclude this column of a `schema.table`.
     pub(crate) fn delivers(&self, table: &str, column: &str) -> bool {
         let mut column = ColumnSchema::new(column, LogicalType::Text, true);
-        self.options.columns.apply(table, &mut column, None);
+        self.source.options.columns.apply(table, &mut column, None);
         !column.is_excluded
     }
 
-    pub(crate) fn is_signal_table(&self, table: &str) -> bool {
-        self.options.signal_table.as_ref().is_some_and(|name| {
-            let name = name.replace(['"', '[', ']'], "");
-            name.eq_ignore_ascii_case(table) || name.eq_ignore_ascii_case(&self.full_name(table))
+    pub(crate) fn is_signal_table(&self, table: &TableName) -> bool {
+        self.source.options.signal_table.as_ref().is_some_and(|name| {
+            let (name, table) = (name.replace(['"', '[', ']'], ""), table.plain());
+            name.eq_ignore_ascii_case(&table) || name.eq_ignore_ascii_case(&self.full_name(&table))
         })
     }
 
@@ -168,15 +137,20 @@ impl Settings {
         format!("{}.{table}", self.login.database)
     }
 
-    /// With `snapshot.mode=no_data`, extends a remedy that advises starting over: the mode must
-    /// first be set to `initial`, or no table would be read.
-    pub(crate) fn advised(&self, error: ConnectorError) -> ConnectorError {
-        if self.snapshot != SnapshotMode::NoData {
-            return error;
-        }
-        let plan = format!("highwater offsets set {CONNECTOR_NAME} --to snapshot");
-        let steps = format!("{}; {plan}", patch("snapshot.mode=initial"));
-        ConnectorError { remedy: error.remedy.replace(&plan, &steps), ..error }
+    /// Returns the SQL condition on the rows of a snapshot that nobody requested.
+    pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<String> {
+        let plain = name.plain();
+        let configured =
+            self.source.options.snapshot.condition_of_any(&[&plain, &self.full_name(&plain)]);
+        // As in Debezium, earlier signals are not delivered.
+        self.is_signal_table(name).then_some("1 = 0").or(configured).map(str::to_owned)
+    }
+
+    /// Returns a table's id in descriptions (rule R9). SQL Server reuses object ids, and a restored
+    /// copy of the database has the same ones.
+    pub(crate) fn table_id(&self, table: Object) -> String {
+        let database = self.login.database.to_lowercase();
+        new_id(&[&database, &table.id.to_string(), &table.created.to_string()])
     }
 }
 
@@ -230,19 +204,7 @@ fn checked(config: &Config) -> Result<(Options, NameFilter, Option<TimeZone>), P
         return Err(Problem::new("database.hostname", what));
     }
     check_databases(config).map_err(|what| Problem::new("database.names", what))?;
-    let options = Options::read(config, config.text("topic.prefix"), shared::is_per_table(config))?;
-    options.snapshot.conditions().try_for_each(check_condition).map_err(|fault| {
-        Problem::new("snapshot.select.statement.overrides", format!("has a condition that {fault}"))
-    })?;
-    let [include, exclude] = ["table.include.list", "table.exclude.list"];
-    let [included, excluded] = [include, exclude].map(|key| patterns(config.text(key)));
-    if !included.is_empty() && !excluded.is_empty() {
-        return Err(Problem::new(exclude, format!("cannot be combined with {include}")));
-    }
-    let tables = NameFilter::new(&included, &excluded, false).map_err(|error| {
-        let key = if included.is_empty() { exclude } else { include };
-        Problem::new(key, format!("contains an invalid regular expression: {error}"))
-    })?;
+    let (options, tables) = (DIALECT.options(config)?, name_filter(config, "table")?);
     let zone = config.given("database.server.timezone").map(TimeZone::get).transpose();
     let zone = zone.map_err(|_| {
         Problem::new("database.server.timezone", "must be an IANA time zone, such as Europe/Berlin")

@@ -105,13 +105,12 @@ def schemas(_context: Context, database: Database) -> Iterable[Row]:
     return database.schemas.items()
 
 
-@view(
-    "sys.tables", "name, object_id int, schema_id int, modify_date datetime, is_ms_shipped bit, is_tracked_by_cdc bit"
-)
+@view("sys.tables", """name, object_id int, schema_id int, create_date datetime, modify_date datetime,
+    is_ms_shipped bit, is_tracked_by_cdc bit""")  # fmt: skip
 def tables(context: Context, database: Database) -> Iterator[Row]:
     for it in visible(context, database):
         flags = int(it.schema == "cdc"), int(bool(database.instances_of(it)))
-        yield it.name, it.id, database.schemas[it.schema], it.modified, *flags
+        yield it.name, it.id, database.schemas[it.schema], it.created, it.modified, *flags
 
 
 @view("sys.columns", """object_id int, name, column_id int, system_type_id tinyint, user_type_id int,

@@ -115,7 +115,7 @@ class Database:
         table = Table(self.last_object_id, schema, name, columns, key)
         for index in map(table.position, key):
             columns[index].is_nullable = False
-        table.modified, table.altered = now, self.commits
+        table.created, table.modified, table.altered = now, now, self.commits
         self.tables[schema.lower(), name.lower()] = table
         return table
 

@@ -4,7 +4,7 @@ import copy
 import inspect
 import re
 from collections.abc import Callable
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any
 from uuid import uuid4
 
@@ -171,6 +171,27 @@ def sp_cdc_help_change_data_capture(context: Context, database: Database) -> Res
     return result(
         "source_schema, source_table, capture_instance, object_id int, source_object_id int, start_lsn binary(10)", rows
     )
+
+
+@procedure
+def sp_rename(context: Context, database: Database, objname: str, newname: str, objtype: str = "OBJECT") -> None:
+    """Renames a table or a column. A table keeps its capture instances, and a captured column cannot be renamed."""
+    context.require_owner(database)
+    path, is_column = parse_path(objname), objtype.upper() == "COLUMN"
+    table = context.table(path[:-1] if is_column else path)[1]
+    if is_column:
+        old = table.columns[table.position(path[-1])]
+        if any(old.id in instance.column_ids for instance in database.instances_of(table)):
+            raise SqlError(4928, f"Cannot alter column '{old.name}' because it is enabled for Change Data Capture.")
+        table.columns = [replace(column, name=newname) if column is old else column for column in table.columns]
+        table.key = [newname if name.lower() == old.name.lower() else name for name in table.key]
+    elif (table.schema.lower(), newname.lower()) in database.tables:
+        raise SqlError(15335, f"The new name '{newname}' is already in use as an object name.")
+    else:
+        del database.tables[table.schema.lower(), table.name.lower()]
+        database.tables[table.schema.lower(), newname.lower()] = table
+        table.name = newname
+    table.modified = max(context.server.now(), table.modified + 100_000)
 
 
 @procedure

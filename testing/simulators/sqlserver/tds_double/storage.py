@@ -106,7 +106,7 @@ class Table:
         # A row-level security policy: its name, and the highest first column of the rows that it lets pass.
         self.policy: tuple[str, int] | None = None
         self.last_column_id = len(columns)
-        self.serial = self.identity = self.modified = self.altered = 0
+        self.serial = self.identity = self.created = self.modified = self.altered = 0
 
     def position(self, name: str) -> int:
         """Returns the index of a column."""

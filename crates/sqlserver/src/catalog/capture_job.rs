@@ -1,0 +1,86 @@
+//! Tells a stopped capture job from an idle database. No query fails while the job is stopped.
+
+use super::Database;
+use super::history::{self, Clock};
+use crate::client::{Connection, Fields, sql};
+use crate::error::Result;
+use crate::settings::Settings;
+
+/// The age in seconds after which the newest row of `cdc.lsn_time_mapping` indicates a stopped job.
+/// The job adds a row about every five minutes in an idle database.
+const IDLE_ROW_SECONDS: i64 = 900;
+
+/// The state of the capture job.
+#[derive(Debug, Default)]
+pub(crate) struct JobState {
+    /// The reason that the job appears to be stopped.
+    pub(crate) stall: Option<String>,
+    /// Whether the user may read the job's scans.
+    pub(crate) is_visible: bool,
+}
+
+/// A completed scan of the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scan {
+    /// The end of the scan on the server's clock.
+    pub(crate) ended: i64,
+    /// Whether the scan found no transaction.
+    pub(crate) is_empty: bool,
+}
+
+/// Returns the last completed scan, if the user may see it.
+pub(crate) async fn last_scan(connection: &mut Connection) -> Result<Option<Scan>> {
+    let row = connection.if_allowed(sql::LAST_SCAN).await?;
+    Ok(row.and_then(|row| Some(Scan { ended: row.time(0)?, is_empty: row.number(1) == Some(0) })))
+}
+
+pub(crate) async fn read(
+    connection: &mut Connection,
+    database: &Database,
+    clock: &Clock,
+    settings: &Settings,
+) -> Result<JobState> {
+    let limit = i64::try_from(settings.stall_timeout.as_micros()).unwrap_or(i64::MAX);
+    let age = |time: i64| clock.utc(clock.now) - clock.utc(time);
+    let scans = connection.if_allowed(sql::LAST_SCAN).await?;
+    let is_visible = scans.is_some();
+    // A secondary replica has no scans of its own.
+    let scan = scans.filter(|_| !database.is_replica).map(|row| row.time(0).map(age));
+    if scan.flatten().is_some_and(|age| age <= limit) {
+        return Ok(JobState { stall: None, is_visible });
+    }
+    let commit = history::newest(connection).await?.map(|it| age(it.time));
+    let agent = match database.is_replica {
+        true => None,
+        false => connection.if_allowed(sql::AGENT).await?.and_then(|row| row.number(0)),
+    };
+    let current = match scan {
+        Some(_) => connection.if_allowed(sql::CURRENT_SCAN).await?,
+        None => None,
+    };
+    let is_active =
+        |row: &Fields| row.text(1).as_deref() != Some("Done") && row.number(2) == Some(0);
+    let active = current.filter(is_active).and_then(|row| row.time(0)).map(age);
+    let mut stall = match (scan, commit) {
+        _ if agent == Some(0) => Some("SQL Server Agent is stopped".to_owned()),
+        (_, Some(age)) if age <= limit => None,
+        // The scan of a large transaction is slow. A job that was killed may leave its scan unfinished.
+        _ if active.is_some() => active
+            .filter(|age| *age > limit.max(IDLE_ROW_SECONDS * 1_000_000))
+            .map(|age| format!("the scan that began {} s ago has not ended", age / 1_000_000)),
+        (Some(Some(age)), _) => Some(format!("its last scan ended {} s ago", age / 1_000_000)),
+        (Some(None), Some(_)) => {
+            Some("it has not scanned the log since the server started".to_owned())
+        }
+        (_, commit) => commit
+            .map(|age| age / 1_000_000)
+            .filter(|it| *it > IDLE_ROW_SECONDS)
+            .map(|seconds| format!("its newest row in cdc.lsn_time_mapping is {seconds} s old")),
+    };
+    if let Some(stall) = &mut stall {
+        // The message may quote a value.
+        let number = connection.if_allowed(sql::LAST_ERROR).await?.and_then(|row| row.number(0));
+        stall.extend(number.map(|it| format!("; sys.dm_cdc_errors has error {it}")));
+    }
+    Ok(JobState { stall, is_visible })
+}

@@ -1,0 +1,98 @@
+//! Reads `cdc.lsn_time_mapping`, the list of captured commits, and compares an offset with it.
+
+use jiff::Timestamp;
+use jiff::tz::{self, TimeZone};
+
+use super::Database;
+use crate::client::{Connection, Failure, Fields, sql};
+use crate::error::{Result, code, lost_position, transient};
+use crate::offset::{Anchor, Lsn, Offset};
+use crate::schema::offset_clock;
+use crate::settings::Settings;
+
+/// The largest error of a commit time in microseconds. It is rounded to 1/300 s.
+pub(crate) const TIME_ROUNDING: i64 = 4_000;
+
+/// The server's clock. Commit times are stored without a zone.
+#[derive(Clone, Debug)]
+pub(crate) struct Clock {
+    /// The server's local time when the clock was read, in microseconds.
+    pub(crate) now: i64,
+    zone: TimeZone,
+}
+
+impl Clock {
+    pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
+        let read = connection.one(sql::CLOCK).await?.0.first().and_then(offset_clock);
+        let (now, seconds) = read.ok_or_else(|| transient("the server returned no time"))?;
+        let present = TimeZone::fixed(tz::Offset::from_seconds(seconds).unwrap_or(tz::Offset::UTC));
+        Ok(Self { now, zone: settings.zone.clone().unwrap_or(present) })
+    }
+
+    /// Converts a time on this clock to microseconds since 1970. A repeated hour counts as the first.
+    pub(crate) fn utc(&self, local: i64) -> i64 {
+        let civil = Timestamp::from_microsecond(local).map(|it| tz::Offset::UTC.to_datetime(it));
+        civil.and_then(|it| self.zone.to_timestamp(it)).map_or(local, Timestamp::as_microsecond)
+    }
+
+    pub(crate) fn local(&self, utc: i64) -> i64 {
+        let offset = Timestamp::from_microsecond(utc).map(|it| self.zone.to_offset(it).seconds());
+        utc.saturating_add(i64::from(offset.unwrap_or(0)) * 1_000_000)
+    }
+}
+
+/// Returns at most `rows` commits, starting at `from`. All their changes are in the change tables,
+/// because each scan of the capture job is one transaction.
+pub(crate) async fn commits(
+    connection: &mut Connection,
+    from: Lsn,
+    rows: usize,
+) -> Result<Vec<Anchor>, Failure> {
+    let commit = |row: &Fields| Some(Anchor { lsn: row.lsn(0)?, time: row.time(1).unwrap_or(0) });
+    Ok(connection.all(sql::commits(from, rows)).await?.iter().filter_map(commit).collect())
+}
+
+/// Returns the oldest and the newest commit LSN.
+pub(crate) async fn bounds(connection: &mut Connection) -> Result<Option<(Lsn, Lsn)>, Failure> {
+    let row = connection.one(sql::BOUNDS).await?;
+    Ok(row.lsn(0).zip(row.lsn(1)))
+}
+
+/// Returns the newest commit.
+pub(crate) async fn newest(connection: &mut Connection) -> Result<Option<Anchor>, Failure> {
+    let Some((_, newest)) = bounds(connection).await? else { return Ok(None) };
+    Ok(commits(connection, newest, 1).await?.pop())
+}
+
+/// Checks that the database was not restored or replaced since the offset was stored. Returns the
+/// oldest remaining commit LSN if CDC cleanup has removed commits that were not yet read.
+pub(crate) async fn compare(
+    connection: &mut Connection,
+    database: &Database,
+    offset: &Offset,
+) -> Result<Option<Lsn>> {
+    // A first start in a database without commits has nothing to compare.
+    if offset.lsn == Lsn::ZERO && offset.anchor.is_none() {
+        return Ok(None);
+    }
+    // The anchor is read first, so that a cleanup between the two queries is not taken for a restore.
+    let found = match offset.anchor {
+        Some(anchor) => commits(connection, anchor.lsn, 1).await?.pop(),
+        None => None,
+    };
+    let (name, lsn) = (&database.name, offset.anchor.map_or(offset.lsn, |it| it.lsn));
+    let difference = match bounds(connection).await? {
+        Some((oldest, _)) if oldest > lsn => {
+            return Ok(Some(oldest).filter(|it| *it > offset.first_unread()));
+        }
+        Some((_, newest)) if newest >= lsn && found == offset.anchor => return Ok(None),
+        Some((_, newest)) if newest >= lsn => format!("lacks the transaction at LSN {lsn}"),
+        _ if database.is_replica => {
+            return Err(transient(format!("the replica of {name} has not reached LSN {lsn} yet")));
+        }
+        Some((_, newest)) => format!("ends at LSN {newest}, before the stored LSN {lsn}"),
+        None => format!("has no captured transaction, but LSN {lsn} is stored"),
+    };
+    let what = format!("database {name} {difference}; it was restored, or it is another database");
+    Err(lost_position(code::OTHER_DATABASE, what))
+}

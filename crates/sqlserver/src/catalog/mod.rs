@@ -1,0 +1,266 @@
+//! Reads the capture instances, their columns and their keys.
+
+pub(crate) mod capture_job;
+pub(crate) mod history;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use highwater_cdc::source::Name as _;
+use highwater_connector::ConnectorError;
+
+use crate::client::sql::{self, remedy};
+use crate::client::{Connection, Failure, Fields};
+use crate::error::{Result, code, transient, unprepared};
+use crate::offset::Lsn;
+use crate::schema::{
+    Column, Instance, Layout, Object, SqlType, TableName, UncapturedColumn, UserTable,
+};
+use crate::settings::Settings;
+pub(crate) use session::Session;
+
+/// The settings of the connection's database.
+#[derive(Clone, Debug)]
+pub(crate) struct Database {
+    pub(crate) name: String,
+    pub(crate) has_cdc: bool,
+    pub(crate) allows_snapshots: bool,
+    /// Whether the database is read-only, as a secondary replica is.
+    pub(crate) is_replica: bool,
+    /// The login's user in this database.
+    pub(crate) user: String,
+}
+
+impl Database {
+    pub(crate) async fn read(connection: &mut Connection) -> Result<Self> {
+        let row = connection.one(sql::DATABASE).await?;
+        Ok(Self {
+            name: row.text(0).ok_or_else(|| transient("sys.databases lacks the database"))?,
+            has_cdc: row.flag(1),
+            allows_snapshots: row.flag(2),
+            is_replica: row.text(3).as_deref() == Some("READ_ONLY"),
+            user: row.text(4).unwrap_or_default(),
+        })
+    }
+
+    /// Returns the error for missing permissions, such as `SELECT ON SCHEMA::cdc`.
+    pub(crate) fn denied(&self, what: &str, statements: Vec<String>) -> ConnectorError {
+        let what = format!("user {} of database {} {what}", self.user, self.name);
+        unprepared(code::PERMISSION, what, remedy::within(&self.name, statements))
+    }
+
+    pub(crate) fn grant_select(&self, object: &str) -> String {
+        remedy::grant(&format!("SELECT ON {object}"), &self.user)
+    }
+
+    /// Returns the error for a failed query of schema `cdc`.
+    pub(crate) fn cdc_failure(&self, failure: Failure) -> ConnectorError {
+        match failure.is_denied() {
+            true => self.denied("cannot read schema cdc", vec![self.grant_select("SCHEMA::cdc")]),
+            false => failure.into(),
+        }
+    }
+}
+
+/// Returns the tables that the user can see.
+pub(crate) async fn user_tables(connection: &mut Connection) -> Result<Vec<UserTable>, Failure> {
+    let table = |row: &Fields| {
+        Some(UserTable {
+            name: TableName { schema: row.text(0)?, table: row.text(1)? },
+            is_tracked: row.flag(2),
+            object: Object { id: row.int(3)?, created: row.time(4)? },
+        })
+    };
+    Ok(connection.all(sql::TABLES).await?.iter().filter_map(table).collect())
+}
+
+/// The capture instances of a database. An instance whose low bound is not established yet is left
+/// out.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    pub(crate) instances: Vec<Instance>,
+    /// The indexes of the instances of each table that the connector selects.
+    selected: BTreeMap<TableName, Vec<usize>>,
+    /// The temporary work tables of table-rebuild tools that have a capture instance. A work table
+    /// stays excluded after the table that it rebuilds is dropped.
+    pub(crate) work_tables: BTreeSet<String>,
+    layouts: HashMap<i32, Arc<Layout>>,
+    denied: HashSet<i32>,
+    /// For each capture instance, the delivered columns that the user can read only with data
+    /// masking.
+    masked: HashMap<i32, Vec<String>>,
+}
+
+impl Catalog {
+    /// Rereads each capture instance's lowest available LSN. Returns true if anything else in the
+    /// catalog has changed.
+    pub(crate) async fn refresh(
+        &mut self,
+        connection: &mut Connection,
+        settings: &Settings,
+    ) -> Result<bool, Failure> {
+        let rows = connection.all(sql::INSTANCES).await?;
+        let instances: Vec<_> = rows.iter().filter_map(instance).collect();
+        self.instances.iter_mut().zip(&instances).for_each(|(old, new)| old.start = new.start);
+        if instances == self.instances {
+            return Ok(false);
+        }
+        let access = connection.all(sql::ACCESS).await?;
+        let denied = access.iter().filter(|row| row.lsn(1) == Some(Lsn::ZERO));
+        let captured = by_object(connection.all(sql::CAPTURED_COLUMNS).await?);
+        let columns = by_object(connection.all(sql::COLUMNS).await?);
+        let keys = by_object(connection.all(sql::KEYS).await?);
+        let all = user_tables(connection).await?;
+        let is_work = |name: &&TableName| {
+            settings.is_left_out(name, &all) || self.work_tables.contains(&name.to_string())
+        };
+        let tables = instances.iter().filter_map(|it| it.table.as_ref());
+        let work_tables = tables.filter(is_work).map(TableName::to_string).collect();
+        let denied = denied.filter_map(|row| row.int(0)).collect();
+        *self = Self { denied, work_tables, ..Self::default() };
+        for (index, it) in instances.iter().enumerate() {
+            let is_selected = |name: &&TableName| {
+                settings.selects(name, &all) && !self.work_tables.contains(&name.to_string())
+            };
+            let Some(name) = it.table.as_ref().filter(is_selected) else { continue };
+            self.selected.entry(name.clone()).or_default().push(index);
+            let parts = || {
+                let keys = keys.get(&it.source.id).map_or(&[][..], Vec::as_slice);
+                let columns = (&columns.get(&it.id)?[..], &columns.get(&it.source.id)?[..]);
+                layout(captured.get(&it.id)?, columns, keys, it.last_ddl)
+            };
+            let Some(layout) = parts() else { continue };
+            let masked = layout.columns.iter().filter(|column| {
+                column.is_masked && !it.may_unmask && settings.delivers(&name.plain(), &column.name)
+            });
+            self.masked.insert(it.id, masked.map(|column| column.name.clone()).collect());
+            self.layouts.insert(it.id, Arc::new(layout));
+        }
+        self.instances = instances;
+        Ok(true)
+    }
+
+    /// Returns the selected tables, each with its instances.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = (&TableName, Vec<&Instance>)> {
+        self.selected.iter().map(|(name, indexes)| {
+            (name, indexes.iter().filter_map(|at| self.instances.get(*at)).collect())
+        })
+    }
+
+    pub(crate) fn has(&self, table: &TableName) -> bool {
+        self.selected.contains_key(table)
+    }
+
+    /// Returns the columns of a selected table's instance, if the user may read them.
+    pub(crate) fn layout(&self, instance: &Instance, database: &Database) -> Result<&Arc<Layout>> {
+        let Instance { id, name, role, table, .. } = instance;
+        if self.denied.contains(id) && instance.start != Lsn::ZERO {
+            let mut sql =
+                Vec::from_iter(table.iter().map(|it| database.grant_select(&sql::table(it))));
+            sql.extend(role.iter().map(|role| remedy::join_role(role, &database.user)));
+            let role =
+                role.as_ref().map(|role| format!(" and the role {role}")).unwrap_or_default();
+            let what = format!(
+                "cannot read capture instance {name}, which requires SELECT on its table{role}"
+            );
+            return Err(database.denied(&what, sql));
+        }
+        if let Some(masked) = self.masked.get(id).filter(|it| !it.is_empty()) {
+            let table = table.as_ref().map(TableName::to_string).unwrap_or_default();
+            let what = format!(
+                "would read masked values from these columns of {table}: {}",
+                masked.join(", ")
+            );
+            return Err(database.denied(&what, vec![remedy::grant("UNMASK", &database.user)]));
+        }
+        let changed =
+            || transient(format!("the columns of capture instance {name} cannot be read"));
+        self.layouts.get(id).ok_or_else(changed)
+    }
+}
+
+fn by_object(rows: Vec<Fields>) -> HashMap<i32, Vec<Fields>> {
+    let mut groups = HashMap::<_, Vec<_>>::new();
+    rows.into_iter().for_each(|row| groups.entry(row.int(0).unwrap_or(0)).or_default().push(row));
+    groups
+}
+
+fn instance(row: &Fields) -> Option<Instance> {
+    Some(Instance {
+        id: row.int(0)?,
+        source: Object { id: row.int(1)?, created: row.time(12).unwrap_or(0) },
+        name: row.text(2)?,
+        start: row.lsn(3)?,
+        created: row.time(4).unwrap_or(0),
+        role: row.text(5),
+        table: row.text(6).zip(row.text(7)).map(|(schema, table)| TableName { schema, table }),
+        modified: row.time(8),
+        change_table_modified: row.time(9),
+        last_ddl: row.lsn(10),
+        last_ddl_time: row.time(13),
+        type_changes: row.int(14).unwrap_or(0).unsigned_abs(),
+        may_unmask: row.flag(11),
+    })
+}
+
+fn sql_type(row: &Fields) -> SqlType {
+    // These share a system type with others. Any other type without a system name is a CLR type.
+    const OWN: [&str; 5] = ["hierarchyid", "geometry", "geography", "json", "vector"];
+    let own = row.text(4).filter(|name| OWN.contains(&name.as_str()));
+    let base = row.text(3).filter(|name| !OWN.contains(&name.as_str()));
+    let small = |index| row.number(index).and_then(|it| it.try_into().ok()).unwrap_or(0);
+    SqlType {
+        name: own.or(base).unwrap_or_else(|| "clr".to_owned()),
+        bytes: row.number(5).unwrap_or(-1),
+        precision: small(6),
+        scale: small(7),
+        collation: row.text(10),
+    }
+}
+
+/// Joins the rows of `CAPTURED_COLUMNS`, of `COLUMNS` for both tables, and of `KEYS`.
+fn layout(
+    captured: &[Fields],
+    (stored, source): (&[Fields], &[Fields]),
+    keys: &[Fields],
+    last_ddl: Option<Lsn>,
+) -> Option<Layout> {
+    let stored: HashMap<_, _> = stored.iter().map(|row| (row.text(2), row)).collect();
+    let (mut columns, mut ids) = (Vec::new(), Vec::new());
+    for row in captured {
+        let source = source.iter().find(|it| it.int(1) == row.int(2));
+        if source.is_some_and(|it| it.flag(9)) {
+            continue;
+        }
+        ids.push(row.int(2));
+        let stored = stored.get(&row.text(1))?;
+        columns.push(Column {
+            id: row.int(2)?,
+            name: row.text(1)?,
+            sql_type: sql_type(stored),
+            source: source.and_then(|it| Some((it.text(2)?, sql_type(it)))),
+            is_nullable: source.is_none_or(|it| it.flag(8)),
+            ordinal: row.number(3)?.try_into().ok()?,
+            is_masked: stored.flag(11) || source.is_some_and(|it| it.flag(11)),
+        });
+    }
+    let mut indexes: Vec<_> = keys.chunk_by(|left, right| left.int(1) == right.int(1)).collect();
+    indexes.sort_by_key(|index| !index.iter().any(|it| it.flag(2)));
+    let part = |row: &Fields| {
+        ids.iter().position(|id| *id == row.int(3)).filter(|at| !columns[*at].is_nullable)
+    };
+    let usable = |index: &[Fields]| -> Option<Vec<_>> {
+        index.iter().map(|row| Some((part(row)?, row.flag(4)))).collect()
+    };
+    let parts = indexes.into_iter().find_map(usable).unwrap_or_default();
+    // An index can be read backwards, so only a difference between its columns matters.
+    let reversed = parts.iter().filter(|it| parts.first().is_some_and(|first| first.1 != it.1));
+    let (key, reversed) =
+        (parts.iter().map(|it| it.0).collect(), reversed.map(|it| it.0).collect());
+    let missing = source.iter().filter(|it| !it.flag(9) && !ids.contains(&it.int(1)));
+    let missing = missing
+        .filter_map(|row| Some(UncapturedColumn { id: row.int(1)?, name: row.text(2)? }))
+        .collect();
+    Some(Layout { columns, key, reversed, missing, last_ddl })
+}

@@ -1,0 +1,60 @@
+//! A connection together with what it has read about its database.
+
+use super::history::{self, Clock};
+use super::{Catalog, Database, user_tables};
+use crate::client::Connection;
+use crate::client::sql::remedy;
+use crate::error::{Result, code, unprepared};
+use crate::offset::Offset;
+use crate::preflight::tables;
+use crate::settings::Settings;
+use crate::tracking::instances;
+
+/// A connection to a database that has CDC, and its catalog.
+pub(crate) struct Session {
+    pub(crate) connection: Connection,
+    pub(crate) database: Database,
+    pub(crate) clock: Clock,
+    pub(crate) catalog: Catalog,
+}
+
+impl Session {
+    pub(crate) async fn open(settings: &Settings) -> Result<Self> {
+        let mut connection = Connection::open(&settings.login).await?;
+        let database = Database::read(&mut connection).await?;
+        if !database.has_cdc {
+            let all = user_tables(&mut connection).await?;
+            let mut sql = vec![remedy::ENABLE_DATABASE.to_owned()];
+            sql.extend(tables::untracked(settings, &all).into_iter().map(remedy::enable_table));
+            sql.extend((database.user != "dbo").then(|| database.grant_select("SCHEMA::cdc")));
+            let what = format!("change data capture is not enabled in database {}", database.name);
+            return Err(unprepared(code::CDC_DISABLED, what, remedy::within(&database.name, sql)));
+        }
+        let (clock, mut catalog) =
+            (Clock::read(&mut connection, settings).await?, Catalog::default());
+        catalog
+            .refresh(&mut connection, settings)
+            .await
+            .map_err(|failure| database.cdc_failure(failure))?;
+        Ok(Self { connection, database, clock, catalog })
+    }
+
+    /// Checks an offset without the stored state of the tables.
+    pub(crate) async fn check(&mut self, offset: &Offset) -> Result<()> {
+        let oldest = history::compare(&mut self.connection, &self.database, offset).await?;
+        let whole = || {
+            Some(instances::cleaned(format!("database {}", self.database.name), offset, oldest?))
+        };
+        instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
+    }
+
+    /// Sets the offset's anchor to the `cdc.lsn_time_mapping` row of its commit, if the offset has
+    /// no anchor and the row exists.
+    pub(crate) async fn anchor(&mut self, offset: &mut Offset) -> Result<()> {
+        if offset.anchor.is_none() {
+            let next = history::commits(&mut self.connection, offset.lsn, 1).await?.pop();
+            offset.anchor = next.filter(|commit| commit.lsn == offset.lsn);
+        }
+        Ok(())
+    }
+}

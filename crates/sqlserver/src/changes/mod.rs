@@ -1,0 +1,341 @@
+//! Reads one window of transactions from the change tables, page by page.
+
+mod barrier;
+mod merge;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::debezium::Signal;
+use highwater_cdc::settings::Skipped;
+use highwater_cdc::source::{DatabaseSource as _, publish_status};
+use highwater_cdc::{Op, Origin};
+use highwater_connector::{ConnectorError, Position};
+use tiberius::ColumnData;
+use tokio::time::Instant;
+
+use crate::catalog::history;
+use crate::client::sql::{self, After};
+use crate::client::{Failure, Fields};
+use crate::error::{Result, code, lost_position};
+use crate::offset::operation::{DELETE, INSERT};
+use crate::offset::{Anchor, Lsn, Partial, RowKey};
+use crate::output::{PAGE_BYTES, SourceBlock, Table};
+use crate::schema::{ChangeRow, Values};
+use crate::source::SqlServer;
+use crate::tracking::instances::next_boundary;
+pub(crate) use barrier::Barrier;
+use merge::{Event, Merge};
+
+/// The longest time between two checks of the catalog and the capture job in an idle database.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Maximum number of change tables whose newest change is queried in one statement.
+const TABLES_PER_QUERY: usize = 200;
+
+/// The schedule of the queries for changes.
+#[derive(Debug)]
+pub(crate) struct Polling {
+    next_poll: Instant,
+    next_check: Instant,
+    /// Whether the last window ended before the newest captured commit.
+    pub(crate) has_backlog: bool,
+    /// The reason that the capture job appears to be stopped.
+    pub(crate) stall: Option<String>,
+}
+
+impl Default for Polling {
+    fn default() -> Self {
+        Self {
+            next_poll: Instant::now(),
+            next_check: Instant::now(),
+            has_backlog: false,
+            stall: None,
+        }
+    }
+}
+
+/// The transaction whose events are being delivered.
+#[derive(Default)]
+struct Transaction {
+    lsn: Lsn,
+    position: String,
+    id: String,
+    anchor: Option<Anchor>,
+    /// The commit time on the server's clock, and in UTC.
+    times: (i64, i64),
+    events: u64,
+    /// Debezium's `change_lsn` and `event_serial_no` of the last event.
+    change: Option<(Lsn, u64)>,
+}
+
+impl SqlServer {
+    /// Reads a window of changes if a poll is due, and otherwise waits for up to `wait`.
+    pub(crate) async fn poll(&mut self, wait: Duration) -> Result<()> {
+        let now = Instant::now();
+        if !self.streams() {
+            tokio::time::sleep(wait).await;
+            return Ok(());
+        }
+        if self.polling.next_check <= now {
+            self.polling.next_check = now + CHECK_INTERVAL.min(self.settings.stall_timeout / 2);
+            self.check_capture_job().await?;
+            self.check_history().await?;
+        }
+        if self.polling.next_poll <= now || self.polling.has_backlog {
+            self.polling.next_poll = now + self.settings.poll_interval;
+            self.polling.has_backlog = self.read_window().await?;
+        } else if !wait.is_zero() {
+            tokio::time::sleep_until(self.polling.next_poll.min(now + wait)).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn flush_if_full(&mut self) -> Result<()> {
+        if self.context.is_full() { self.context.flush().await } else { Ok(()) }
+    }
+
+    /// Reads and delivers the next window of transactions. Returns true if more changes are
+    /// waiting.
+    async fn read_window(&mut self) -> Result<bool> {
+        let (anchor, first) = (self.context.offset.anchor, self.context.offset.first_unread());
+        let (from, most) =
+            (anchor.map_or(first, |it| it.lsn), self.settings.window_transactions + 1);
+        let mut commits = history::commits(&mut self.session.connection, from, most).await?;
+        if anchor.is_some() && commits.first() != anchor.as_ref() {
+            self.check_history().await?;
+        }
+        let is_full = commits.len() == most;
+        commits.retain(|it| it.lsn >= first);
+        let Some(newest) = commits.last().map(|it| it.lsn) else { return Ok(false) };
+        let upper =
+            next_boundary(&self.session.catalog, first).map_or(newest, |lsn| lsn.min(newest));
+        commits.retain(|it| it.lsn <= upper);
+        if !self.read_range(&commits, upper).await? {
+            return Ok(true);
+        }
+        self.context.offset.pass(upper);
+        self.context.offset.anchor = commits.last().copied().or(self.context.offset.anchor);
+        self.adopt_tables(false).await?;
+        self.announce().await?;
+        Ok(is_full || upper < newest)
+    }
+
+    /// Reads and delivers the changes up to `upper`. Returns false if the catalog changed, so that
+    /// the rest of the range must be read again.
+    async fn read_range(&mut self, commits: &[Anchor], upper: Lsn) -> Result<bool> {
+        let tables = match self.changed_tables().await {
+            Ok(tables) => tables,
+            Err(failure) => return self.recover(failure).await,
+        };
+        let mut cursors: Vec<_> = tables.iter().map(|table| self.resume_point(table)).collect();
+        // Debezium's consumers expect the two halves as they are stored.
+        let Skipped { insert, update, delete, .. } = self.settings.source.skipped;
+        let joins = !(self.settings.source.options.has_defaults || insert || update || delete);
+        let (mut merge, mut transaction) = (Merge::new(tables.len(), joins), None);
+        loop {
+            while let Some(index) = merge.starved() {
+                let budget = PAGE_BYTES / tables.len();
+                match self.read_page(&tables[index], &mut cursors[index], upper, budget).await {
+                    Ok((rows, is_last)) => merge.add(rows, is_last),
+                    Err(failure) => return self.recover(failure).await,
+                }
+            }
+            // Cleanup raises the low bound before it deletes, so pages that pass this check are whole.
+            if self.follow_catalog().await? {
+                return Ok(false);
+            }
+            while let Some(event) = merge.next().map_err(|(at, key)| unpaired(&tables[at], key))? {
+                transaction.take_if(|it: &mut Transaction| it.lsn != event.key.lsn);
+                let open =
+                    transaction.get_or_insert_with(|| self.transaction(event.key.lsn, commits));
+                self.deliver(&tables[event.table], &event, open)?;
+                if event.is_last && !self.notices.is_empty() {
+                    self.announce().await?;
+                }
+                self.flush_if_full().await?;
+            }
+            if merge.starved().is_none() {
+                return Ok(true);
+            }
+            self.polling.has_backlog = true;
+            publish_status(self);
+        }
+    }
+
+    /// Handles a failed read by reloading the catalog if an object is missing. A capture instance
+    /// may be disabled at any time, which drops its change table.
+    async fn recover(&mut self, failure: Failure) -> Result<bool> {
+        if failure.is_missing() && self.follow_catalog().await? {
+            return Ok(false);
+        }
+        Err(self.session.database.cdc_failure(failure))
+    }
+
+    /// Returns the tables that have unread changes.
+    async fn changed_tables(&mut self) -> Result<Vec<Arc<Table>>, Failure> {
+        let (all, mut changed) = (Vec::from_iter(self.tables.values().cloned()), Vec::new());
+        if all.len() < 2 {
+            return Ok(all);
+        }
+        for tables in all.chunks(TABLES_PER_QUERY) {
+            let query = sql::newest_changes(tables.iter().map(|it| it.instance.name.as_str()));
+            let rows = self.session.connection.all(query).await?;
+            let rows =
+                rows.iter().filter(|row| row.lsn(1) >= Some(self.context.offset.first_unread()));
+            changed
+                .extend(rows.filter_map(|row| tables.get(usize::try_from(row.number(0)?).ok()?)));
+        }
+        Ok(changed.into_iter().cloned().collect())
+    }
+
+    fn resume_point(&self, table: &Table) -> After {
+        let Some(Partial::After(key, _)) = self.context.offset.partial else {
+            return After::Transaction(self.context.offset.first_unread().previous());
+        };
+        // Rows with the same command id and seqval are ordered by table, and then by operation.
+        let operation = match table.instance.id.cmp(&key.instance) {
+            std::cmp::Ordering::Less => i32::MAX,
+            std::cmp::Ordering::Equal => key.operation,
+            std::cmp::Ordering::Greater => 0,
+        };
+        After::Row(RowKey { operation, ..key })
+    }
+
+    async fn read_page(
+        &mut self,
+        table: &Table,
+        cursor: &mut After,
+        upper: Lsn,
+        budget: usize,
+    ) -> Result<(Vec<ChangeRow>, bool), Failure> {
+        let top = table.page_rows(self.settings.page_rows, budget);
+        let query = sql::changes((&table.instance.name, &table.change_list), (*cursor, upper), top);
+        let page = self.session.connection.page(query, top, budget).await?;
+        table.observe(&page);
+        let rows = page.rows.into_iter().map(|values| change_row(table.instance.id, values));
+        let mut rows = rows.collect::<Option<Vec<_>>>().ok_or_else(|| Failure {
+            number: None,
+            message: format!("a row of capture instance {} has no key", table.instance.name),
+        })?;
+        *cursor = rows.last().map_or(*cursor, |row| After::Row(row.key));
+        let skipped = self.settings.source.skipped;
+        rows.retain(|row| match row.key.operation {
+            DELETE => !skipped.delete,
+            INSERT => !skipped.insert,
+            _ => !skipped.update,
+        });
+        Ok((rows, page.is_last))
+    }
+
+    fn transaction(&self, lsn: Lsn, commits: &[Anchor]) -> Transaction {
+        let commit = commits.get(commits.partition_point(|it| it.lsn < lsn)).or(commits.last());
+        let time = commit.map_or(self.session.clock.now, |it| it.time);
+        let (events, change) = match self.context.offset.partial {
+            Some(Partial::After(key, events)) if key.lsn == lsn => {
+                (events, self.context.offset.change)
+            }
+            _ => (0, None),
+        };
+        Transaction {
+            lsn,
+            position: lsn.sortable(),
+            id: lsn.to_string(),
+            anchor: commit.copied().filter(|it| it.lsn == lsn).or(self.context.offset.anchor),
+            times: (time, self.session.clock.utc(time)),
+            events,
+            change,
+        }
+    }
+
+    fn deliver(&mut self, table: &Table, event: &Event, open: &mut Transaction) -> Result<()> {
+        let (before, after, key) = (event.before.as_ref(), event.after.as_ref(), event.key);
+        let earlier = open.change.filter(|it| it.0 == key.seqval).map_or(0, |it| it.1);
+        let change =
+            (key.seqval, earlier + u64::from(before.is_some()) + u64::from(after.is_some()));
+        (open.change, open.events) = (Some(change), open.events + 1);
+        let is_taken_over = self.context.offset.partial == Some(Partial::Debezium)
+            && self.context.offset.lsn == key.lsn;
+        let mut next = self.context.offset.clone();
+        (next.lsn, next.change, next.anchor) = (key.lsn, open.change, open.anchor);
+        next.partial = (!event.is_last).then_some(Partial::After(key, open.events));
+        if is_taken_over && Some(change) <= self.context.offset.change {
+            if Some(change) == self.context.offset.change {
+                self.context.offset = next;
+            }
+            return Ok(());
+        }
+        if table.is_signal_table || table.layout.key.is_empty() {
+            self.observe_change(table, event, open.times.0);
+            (next.state, next.is_first) = (self.context.offset.state, self.context.offset.is_first);
+            next.reading.clone_from(&self.context.offset.reading);
+        }
+        let op = match (before, after) {
+            (Some(old), Some(new)) => Op::Update {
+                before: Some(table.change_image(old, after)),
+                after: table.change_image(new, before),
+                key_changed: table
+                    .schema
+                    .key_columns()
+                    .any(|(at, _)| old.values.get(at) != new.values.get(at)),
+            },
+            (Some(old), None) => Op::Delete(table.change_image(old, None)),
+            (None, Some(new)) => Op::Create(table.change_image(new, None)),
+            (None, None) => return Ok(()),
+        };
+        let origin = Origin {
+            lane: Some(&self.settings.login.database),
+            position: &open.position,
+            index: open.events - 1,
+            count: event.is_last.then_some(open.events),
+            xid: Some(&open.id),
+            time_us: open.times.1,
+            ..Origin::default()
+        };
+        let (source, from) = (
+            SourceBlock { commit: key.lsn, change: open.change },
+            self.context.output.records.len(),
+        );
+        let position = |is_last| -> Arc<dyn Position> {
+            Arc::new(if is_last { next.clone() } else { self.context.offset.clone() })
+        };
+        table.write(&mut self.context.output, op, origin, source, position)?;
+        if let Some(record) = self.context.output.records[from..].last_mut() {
+            record.boundary = event.is_last;
+        }
+        self.context.offset = next;
+        Ok(())
+    }
+
+    /// Checks whether the table's snapshot may already contain the change, and handles an insert
+    /// into the signal table as a signal.
+    fn observe_change(&mut self, table: &Table, event: &Event, time: i64) {
+        self.check_overlap(table, time);
+        if let (true, None, Some(row)) = (table.is_signal_table, &event.before, &event.after) {
+            let fields = Fields(row.values.clone());
+            let [id, kind, data] = [0, 1, 2].map(|at| fields.text(at).unwrap_or_default());
+            self.take_signal(Signal::of_row(&id, &kind, &data));
+        }
+        self.context.save_state();
+    }
+}
+
+fn change_row(instance: i32, values: Values) -> Option<ChangeRow> {
+    let fields = Fields(values);
+    let (lsn, command, seqval) = (fields.lsn(0)?, fields.int(1), fields.lsn(2)?);
+    let (key, mut values) =
+        (RowKey { lsn, command, seqval, instance, operation: fields.int(3)? }, fields.0);
+    let mask = match values.drain(..values.len().min(5)).nth(4)? {
+        ColumnData::Binary(Some(mask)) => mask.into_owned(),
+        _ => Vec::new(),
+    };
+    Some(ChangeRow { key, mask, values })
+}
+
+fn unpaired(table: &Table, key: RowKey) -> ConnectorError {
+    let what = format!(
+        "capture instance {} has a row with operation {} at LSN {} that is not part of a whole change",
+        table.instance.name, key.operation, key.lsn
+    );
+    lost_position(code::VALUE, what)
+}

@@ -1,0 +1,7 @@
+//! The connection to SQL Server, and all T-SQL.
+
+mod connection;
+mod prelogin;
+pub(crate) mod sql;
+
+pub(crate) use connection::{Connection, Failure, Fields, NO_TLS, Page};

@@ -1,0 +1,416 @@
+//! All T-SQL. No real server has run it, so each query follows one of a connector that real servers
+//! run: Debezium's `SqlServerConnection.java`, or Estuary's `source-sqlserver`.
+
+use tiberius::ColumnData;
+
+use crate::offset::{Lsn, RowKey};
+use crate::schema::{Instance, Layout, SortColumn, SqlType, TableName};
+
+/// A statement and the values of `@P1`, `@P2` and so on.
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) text: String,
+    pub(crate) parameters: Vec<ColumnData<'static>>,
+}
+
+impl<T: Into<String>> From<T> for Query {
+    fn from(text: T) -> Self {
+        Self { text: text.into(), parameters: Vec::new() }
+    }
+}
+
+/// Session settings. A lower TEXTSIZE would truncate large values. The low deadlock priority lets
+/// the application win a deadlock (rule R8).
+pub(super) const SESSION: &str = "SET TEXTSIZE 2147483647; SET DEADLOCK_PRIORITY LOW; \
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED";
+
+/// Sets a lock timeout, like Debezium's `snapshot.lock.timeout.ms`. Only snapshots use it, because
+/// a poll must wait for the scan of a large transaction.
+pub(crate) const LOCK_TIMEOUT: &str = "SET LOCK_TIMEOUT 10000";
+
+/// Selects snapshot isolation, like Debezium's `snapshot.isolation.mode=snapshot`.
+pub(crate) const SNAPSHOT_ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL SNAPSHOT";
+
+/// Queries the database's name, CDC and snapshot isolation states, updateability and current user.
+/// Based on Estuary's `open`.
+pub(crate) const DATABASE: &str = "SELECT name, is_cdc_enabled, snapshot_isolation_state, \
+    CAST(DATABASEPROPERTYEX(name, 'Updateability') AS nvarchar(128)), USER_NAME() \
+    FROM sys.databases WHERE name = DB_NAME()";
+
+/// Queries the server's time and UTC offset. Based on Debezium's `getCurrentTimestamp`.
+pub(crate) const CLOCK: &str = "SELECT SYSDATETIMEOFFSET()";
+
+/// Queries the lowest and highest captured LSN. Based on Estuary's `cdcGetMaxLSN`.
+pub(crate) const BOUNDS: &str = "SELECT MIN(start_lsn), MAX(start_lsn) FROM cdc.lsn_time_mapping";
+
+/// Lists the capture instances. An inner join would hide the tables on which the user has no
+/// permission. Based on Estuary's `cdcListCaptureInstances` and `cdcGetDDLHistory`. See Microsoft's
+/// pages on `cdc.change_tables`, `cdc.ddl_history` and `HAS_PERMS_BY_NAME`.
+pub(crate) const INSTANCES: &str = "SELECT ct.object_id, ct.source_object_id, ct.capture_instance, \
+    ct.start_lsn, ct.create_date, ct.role_name, sch.name, tbl.name, tbl.modify_date, chg.modify_date, \
+    (SELECT MAX(hist.ddl_lsn) FROM cdc.ddl_history AS hist WHERE hist.object_id = ct.object_id), \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'UNMASK'), tbl.create_date, \
+    (SELECT MAX(hist.ddl_time) FROM cdc.ddl_history AS hist WHERE hist.object_id = ct.object_id), \
+    (SELECT COUNT(*) FROM cdc.ddl_history AS hist \
+    WHERE hist.object_id = ct.object_id AND hist.required_column_update = 1) \
+    FROM cdc.change_tables AS ct \
+    LEFT JOIN sys.tables AS tbl ON tbl.object_id = ct.source_object_id \
+    LEFT JOIN sys.schemas AS sch ON sch.schema_id = tbl.schema_id \
+    LEFT JOIN sys.tables AS chg ON chg.object_id = ct.object_id \
+    WHERE ct.has_drop_pending IS NULL OR ct.has_drop_pending = 0 ORDER BY ct.object_id";
+
+/// Tests access to each capture instance: the function returns zeros to a user without access.
+/// Based on Debezium's `GET_MIN_LSN`.
+pub(crate) const ACCESS: &str =
+    "SELECT object_id, sys.fn_cdc_get_min_lsn(capture_instance) FROM cdc.change_tables";
+
+/// Lists the columns of each capture instance. Based on Debezium's `GET_CAPTURED_COLUMNS`.
+pub(crate) const CAPTURED_COLUMNS: &str = "SELECT object_id, column_name, column_id, column_ordinal \
+    FROM cdc.captured_columns ORDER BY object_id, column_ordinal";
+
+/// Lists the columns of source and change tables, with their types. Based on Debezium's
+/// `GET_ALL_COLUMNS`. The last column is 1 for a mask without `UNMASK` on the column, which SQL
+/// Server 2022 can grant (Microsoft's pages on `sys.columns` and `HAS_PERMS_BY_NAME`).
+pub(crate) const COLUMNS: &str = "SELECT col.object_id, col.column_id, col.name, \
+    TYPE_NAME(col.system_type_id), TYPE_NAME(col.user_type_id), col.max_length, col.precision, \
+    col.scale, col.is_nullable, col.is_computed, col.collation_name, \
+    CASE WHEN col.is_masked = 0 THEN 0 WHEN HAS_PERMS_BY_NAME(\
+    QUOTENAME(OBJECT_SCHEMA_NAME(col.object_id)) + '.' + QUOTENAME(OBJECT_NAME(col.object_id)), \
+    'OBJECT', 'UNMASK', col.name, 'COLUMN') = 1 THEN 0 ELSE 1 END FROM sys.columns AS col \
+    WHERE col.object_id IN (SELECT object_id FROM cdc.change_tables \
+    UNION SELECT source_object_id FROM cdc.change_tables) ORDER BY col.object_id, col.column_id";
+
+/// Lists the key columns of the captured tables' enabled, unfiltered unique indexes. Based on
+/// Estuary's `queryDiscoverSecondaryIndexes` and Microsoft's page on `sys.index_columns`.
+pub(crate) const KEYS: &str = "SELECT idx.object_id, idx.index_id, idx.is_primary_key, ic.column_id, \
+    ic.is_descending_key FROM sys.indexes AS idx \
+    JOIN sys.index_columns AS ic ON ic.object_id = idx.object_id AND ic.index_id = idx.index_id \
+    WHERE idx.is_unique = 1 AND idx.has_filter = 0 AND idx.is_disabled = 0 AND ic.key_ordinal <> 0 \
+    AND idx.object_id IN (SELECT source_object_id FROM cdc.change_tables) \
+    ORDER BY idx.object_id, idx.index_id, ic.key_ordinal";
+
+/// Lists the user tables, and whether CDC tracks each. See Microsoft's page on `sys.tables`.
+pub(crate) const TABLES: &str = "SELECT sch.name, tbl.name, tbl.is_tracked_by_cdc, tbl.object_id, \
+    tbl.create_date FROM sys.tables AS tbl JOIN sys.schemas AS sch ON sch.schema_id = tbl.schema_id \
+    WHERE tbl.is_ms_shipped = 0 ORDER BY sch.name, tbl.name";
+
+/// Queries the end time and the transactions of the last completed log scan. Based on Estuary's
+/// `latestCDCLogScanSession`.
+pub(crate) const LAST_SCAN: &str = "SELECT TOP (1) end_time, tran_count \
+    FROM sys.dm_cdc_log_scan_sessions WHERE scan_phase = 'Done' ORDER BY session_id DESC";
+
+/// Queries the state of the latest log scan. Session 0 is the total of all others (Microsoft's page
+/// on `sys.dm_cdc_log_scan_sessions`).
+pub(crate) const CURRENT_SCAN: &str = "SELECT TOP (1) start_time, scan_phase, error_count \
+    FROM sys.dm_cdc_log_scan_sessions WHERE session_id > 0 ORDER BY session_id DESC";
+
+/// Checks the permission to see all tables, and the other one that shows security policies. See
+/// Microsoft's page on `sys.security_predicates`.
+pub(crate) const SEES_DEFINITIONS: &str = "SELECT \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'VIEW DEFINITION'), \
+    HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'ALTER ANY SECURITY POLICY')";
+
+/// The name of a result column that, unless it is NULL, replaces the column before it.
+pub(super) const VARIANT_TEXT: &str = "__$variant_text";
+
+/// Queries whether SQL Server Agent is running. Based on Debezium's `AGENT_STATUS_QUERY`.
+pub(crate) const AGENT: &str = "SELECT CASE WHEN dss.[status]=4 THEN 1 ELSE 0 END AS isRunning \
+    FROM sys.dm_server_services dss WHERE dss.[servicename] LIKE N'SQL Server Agent (%'";
+
+/// Queries the latest CDC error. See Microsoft's page on `sys.dm_cdc_errors`.
+pub(crate) const LAST_ERROR: &str =
+    "SELECT TOP (1) error_number, error_message FROM sys.dm_cdc_errors ORDER BY entry_time DESC";
+
+/// Queries the `max text repl size` option. See Microsoft's page on `sys.configurations`.
+pub(crate) const TEXT_LIMIT: &str = "SELECT CAST(value_in_use AS int) FROM sys.configurations \
+    WHERE name = 'max text repl size (B)'";
+
+pub(crate) fn quoted(name: &str) -> String {
+    format!("[{}]", name.replace(']', "]]"))
+}
+
+fn literal(text: &str) -> String {
+    format!("N'{}'", text.replace('\'', "''"))
+}
+
+pub(crate) fn table(name: &TableName) -> String {
+    format!("{}.{}", quoted(&name.schema), quoted(&name.table))
+}
+
+fn change_table(instance: &str) -> String {
+    format!("[cdc].{}", quoted(&format!("{instance}_CT")))
+}
+
+fn binary(lsn: Lsn) -> ColumnData<'static> {
+    ColumnData::Binary(Some(lsn.bytes().into()))
+}
+
+fn string(text: &str) -> ColumnData<'static> {
+    ColumnData::String(Some(text.to_owned().into()))
+}
+
+/// Returns a query for the first `rows` commits at or after `from`. Based on the inner query of
+/// Debezium's `GET_NTH_TRANSACTION_LSN_FROM_LAST`.
+pub(crate) fn commits(from: Lsn, rows: usize) -> Query {
+    let text = format!(
+        "SELECT TOP ({rows}) start_lsn, tran_end_time FROM cdc.lsn_time_mapping \
+         WHERE start_lsn >= @P1 ORDER BY start_lsn"
+    );
+    Query { text, parameters: vec![binary(from)] }
+}
+
+/// Returns a query for the LSN of the last commit before `time`. See Microsoft's page on
+/// `cdc.lsn_time_mapping`.
+pub(crate) fn last_commit_before(time: &str) -> Query {
+    let text = "SELECT MAX(start_lsn) FROM cdc.lsn_time_mapping \
+                WHERE tran_end_time < CONVERT(datetime, @P1, 121)";
+    Query { text: text.to_owned(), parameters: vec![string(time)] }
+}
+
+/// Returns a query for a table's enabled row-level security filters (predicate type 0). See
+/// Microsoft's pages on `sys.security_predicates` and `sys.security_policies`.
+pub(crate) fn filter_policy(table: i32) -> Query {
+    let text = "SELECT pol.name FROM sys.security_predicates AS pre \
+                JOIN sys.security_policies AS pol ON pol.object_id = pre.object_id \
+                WHERE pre.target_object_id = @P1 AND pre.predicate_type = 0 AND pol.is_enabled = 1";
+    Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
+}
+
+/// Returns a query for a table's row count in `sys.partitions`. Index 0 is a heap, and index 1 the
+/// clustered index (Microsoft's page on that view).
+pub(crate) fn stored_rows(table: i32) -> Query {
+    let text =
+        "SELECT SUM([rows]) FROM sys.partitions WHERE object_id = @P1 AND index_id IN (0, 1)";
+    Query { text: text.to_owned(), parameters: vec![ColumnData::I32(Some(table))] }
+}
+
+/// Returns a query that counts the rows visible to the user. Like [`stored_rows`], it includes
+/// uncommitted rows. See Microsoft's page on table hints.
+pub(crate) fn visible_rows(name: &TableName) -> Query {
+    format!("SELECT COUNT_BIG(*) FROM {} WITH (READUNCOMMITTED)", table(name)).into()
+}
+
+/// Returns a query that has a row if the table has one that meets the condition.
+pub(crate) fn any_row(name: &TableName, condition: Option<&str>) -> Query {
+    chunk((name, "NULL"), (&[], &[]), condition, Some(1))
+}
+
+/// Returns a query for the highest LSN of each capture instance. Based on Estuary's
+/// `cdcInstanceMaxLSNsQuery`.
+pub(crate) fn newest_changes<'a>(instances: impl Iterator<Item = &'a str>) -> Query {
+    let select = |(index, instance)| {
+        let table = change_table(instance);
+        format!("SELECT {index} AS idx, MAX([__$start_lsn]) AS lsn FROM {table}")
+    };
+    instances.enumerate().map(select).collect::<Vec<_>>().join(" UNION ALL ").into()
+}
+
+/// Counts the changes in a range, with the range condition of [`changes`].
+pub(crate) fn count_changes(instance: &str, after: Lsn, upper: Lsn) -> Query {
+    let text = format!(
+        "SELECT COUNT_BIG(*) FROM {} WHERE [__$start_lsn] > @P1 AND [__$start_lsn] <= @P2 \
+         AND [__$operation] <> 3",
+        change_table(instance)
+    );
+    Query { text, parameters: vec![binary(after), binary(upper)] }
+}
+
+/// Returns the SQL expression that selects a column. The driver rounds `money` to a float and lacks
+/// some collations, so the server converts those values.
+fn expression(name: &str, sql_type: &SqlType) -> String {
+    let name = quoted(name);
+    let target = match sql_type.name.as_str() {
+        "char" | "varchar" if sql_type.length().is_some_and(|it| it <= 4_000) => "nvarchar(4000)",
+        "hierarchyid" => "nvarchar(4000)",
+        "char" | "varchar" | "text" | "ntext" | "xml" | "json" | "vector" => "nvarchar(max)",
+        "money" | "smallmoney" => "decimal(19,4)",
+        "image" | "geometry" | "geography" | "clr" => "varbinary(max)",
+        // Inside a variant, the driver also rejects an unpaired surrogate, so text has its own column.
+        "sql_variant" => {
+            let base = format!("SQL_VARIANT_PROPERTY({name}, 'BaseType')");
+            let is_text = format!("{base} IN ('char', 'varchar', 'nchar', 'nvarchar')");
+            return format!(
+                "CASE WHEN {is_text} THEN NULL WHEN {base} IN ('money', 'smallmoney') \
+                 THEN CAST(CAST({name} AS decimal(19,4)) AS sql_variant) ELSE {name} END, \
+                 CASE WHEN {is_text} THEN CAST({name} AS nvarchar(max)) END AS [{VARIANT_TEXT}]"
+            );
+        }
+        _ => return name,
+    };
+    format!("CAST({name} AS {target})")
+}
+
+/// Returns the select lists for the change table and for the source table. Columns that are not
+/// needed are NULL, so that their values never leave the database.
+pub(crate) fn select_lists(layout: &Layout, is_needed: impl Fn(usize) -> bool) -> [String; 2] {
+    [false, true].map(|of_source| {
+        let items = layout.columns.iter().enumerate().map(|(index, column)| {
+            let source = column.source.as_ref().map(|it| (&it.0, &it.1));
+            let column = if of_source { source } else { Some((&column.name, &column.sql_type)) };
+            let column = column.filter(|_| is_needed(index));
+            column.map_or("NULL".to_owned(), |(name, sql_type)| expression(name, sql_type))
+        });
+        let list = items.collect::<Vec<_>>().join(", ");
+        if list.is_empty() { "NULL".to_owned() } else { list }
+    })
+}
+
+/// The start of a page of changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum After {
+    Transaction(Lsn),
+    Row(RowKey),
+}
+
+/// Returns a query for the next rows of a change table. Based on Debezium's
+/// `buildGetAllChangesForTableQuery` in direct mode, whose condition lacks the command id by which
+/// it sorts, and so repeats rows (debezium/debezium#7728).
+pub(crate) fn changes(
+    (instance, list): (&str, &str),
+    (after, upper): (After, Lsn),
+    rows: usize,
+) -> Query {
+    let (condition, parameters) = match after {
+        After::Transaction(lsn) => (
+            "[__$start_lsn] > @P1 AND [__$start_lsn] <= @P2".to_owned(),
+            vec![binary(lsn), binary(upper)],
+        ),
+        After::Row(RowKey { lsn, command, seqval, operation, .. }) => {
+            let (later, same) = command.map_or(("IS NOT NULL", "IS NULL"), |_| ("> @P3", "= @P3"));
+            let condition = format!(
+                "(([__$start_lsn] = @P1 AND [__$command_id] {same} AND [__$seqval] = @P4 \
+                 AND [__$operation] > @P5) \
+                 OR ([__$start_lsn] = @P1 AND [__$command_id] {same} AND [__$seqval] > @P4) \
+                 OR ([__$start_lsn] = @P1 AND [__$command_id] {later}) OR ([__$start_lsn] > @P1)) \
+                 AND [__$start_lsn] <= @P2"
+            );
+            let [command, operation] = [command, Some(operation)].map(ColumnData::I32);
+            (condition, vec![binary(lsn), binary(upper), command, binary(seqval), operation])
+        }
+    };
+    let text = format!(
+        "SELECT TOP ({rows}) [__$start_lsn], [__$command_id], [__$seqval], [__$operation], \
+         [__$update_mask], {list} FROM {} WHERE {condition} ORDER BY [__$start_lsn] ASC, \
+         [__$command_id] ASC, [__$seqval] ASC, [__$operation] ASC",
+        change_table(instance)
+    );
+    Query { text, parameters }
+}
+
+/// Returns a query for the next snapshot chunk. Without `rows` it reads the whole table, in any
+/// order. Based on Estuary's `buildScanQuery`.
+pub(crate) fn chunk(
+    (name, list): (&TableName, &str),
+    (order, frontier): (&[SortColumn<'_>], &[String]),
+    condition: Option<&str>,
+    rows: Option<usize>,
+) -> Query {
+    let (mut equal, mut later, mut parameters) = (String::new(), Vec::new(), Vec::new());
+    for (SortColumn { name: column, sql_type, is_descending, .. }, text) in
+        order.iter().zip(frontier)
+    {
+        let (value, parameter) = key_value(sql_type, parameters.len() + 1, text);
+        let follows = if *is_descending { '<' } else { '>' };
+        later.push(format!("({equal}{} {follows} {value})", quoted(column)));
+        equal += &format!("{} = {value} AND ", quoted(column));
+        parameters.push(parameter);
+    }
+    let later = Some(later.join(" OR ")).filter(|it| !it.is_empty());
+    let conditions: Vec<_> = later.as_deref().into_iter().chain(condition).collect();
+    let top = rows.map(|rows| format!("TOP ({rows}) ")).unwrap_or_default();
+    let mut text = format!("SELECT {top}{list} FROM {}", table(name));
+    if !conditions.is_empty() {
+        text += &format!(" WHERE ({})", conditions.join(") AND ("));
+    }
+    if !order.is_empty() {
+        let columns: Vec<_> = order.iter().map(|it| quoted(it.name) + it.direction()).collect();
+        text += &format!(" ORDER BY {}", columns.join(", "));
+    }
+    Query { text, parameters }
+}
+
+/// Returns the SQL expression and the parameter for a key value, converted to its column's type. As
+/// `nvarchar`, the value could compare in another order than `ORDER BY` sorts (Estuary, commit
+/// 8a23eb0b5).
+fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnData<'static>) {
+    let suffix = match (sql_type.name.as_str(), &sql_type.collation) {
+        // The style makes the text independent of the login's language.
+        ("datetime" | "smalldatetime", _) => ", 121".to_owned(),
+        // The collation selects the code page.
+        ("char" | "varchar", Some(collation)) => format!(" COLLATE {collation}"),
+        _ => String::new(),
+    };
+    let parameter = match sql_type.name.as_str() {
+        "bit" => ColumnData::Bit(Some(text == "t")),
+        "real" => ColumnData::F32(text.parse().ok()),
+        "float" => ColumnData::F64(text.parse().ok()),
+        "binary" | "varbinary" | "timestamp" => {
+            let bytes = base16ct::mixed::decode_vec(text.trim_start_matches("\\x"));
+            ColumnData::Binary(bytes.ok().map(Into::into))
+        }
+        _ => string(text),
+    };
+    (format!("CONVERT({sql_type}, @P{number}{suffix})"), parameter)
+}
+
+/// The statements that remedies print, from Microsoft's pages on these procedures.
+pub(crate) mod remedy {
+    use super::{Instance, TableName, literal, quoted};
+
+    pub(crate) const ENABLE_DATABASE: &str = "EXEC sys.sp_cdc_enable_db";
+    pub(crate) const START_JOB: &str = "EXEC sys.sp_cdc_start_job @job_type = N'capture'";
+    pub(crate) const LIFT_TEXT_LIMIT: [&str; 2] =
+        ["EXEC sp_configure 'max text repl size', -1", "RECONFIGURE"];
+
+    /// Puts the statement that selects the database before `statements`.
+    pub(crate) fn within(
+        database: &str,
+        statements: impl IntoIterator<Item = String>,
+    ) -> Vec<String> {
+        [format!("USE {}", quoted(database))].into_iter().chain(statements).collect()
+    }
+
+    fn call(procedure: &str, TableName { schema, table }: &TableName) -> String {
+        let (schema, table) = (literal(schema), literal(table));
+        format!("EXEC sys.{procedure} @source_schema = {schema}, @source_name = {table}")
+    }
+
+    pub(crate) fn enable_table(name: &TableName) -> String {
+        format!("{}, @role_name = NULL", call("sp_cdc_enable_table", name))
+    }
+
+    /// Adds a second capture instance with the gating role of the first.
+    pub(crate) fn add_instance(name: &TableName, old: &Instance) -> String {
+        let numbered = old.name.rsplit_once("_v");
+        let numbered =
+            numbered.and_then(|(stem, number)| Some((stem, number.parse::<u16>().ok()?)));
+        let (stem, number) = numbered.unwrap_or((&old.name, 1));
+        let stem: String = stem.chars().take(90).collect();
+        format!(
+            "{}, @role_name = {}, @capture_instance = {}",
+            call("sp_cdc_enable_table", name),
+            old.role.as_deref().map_or("NULL".to_owned(), literal),
+            literal(&format!("{stem}_v{}", u32::from(number) + 1))
+        )
+    }
+
+    pub(crate) fn drop_instance(name: &TableName, instance: &str) -> String {
+        format!("{}, @capture_instance = {}", call("sp_cdc_disable_table", name), literal(instance))
+    }
+
+    pub(crate) fn grant(permission: &str, user: &str) -> String {
+        format!("GRANT {permission} TO {}", quoted(user))
+    }
+
+    pub(crate) fn create_user(login: &str) -> String {
+        format!("CREATE USER {0} FOR LOGIN {0}", quoted(login))
+    }
+
+    pub(crate) fn join_role(role: &str, user: &str) -> String {
+        format!("ALTER ROLE {} ADD MEMBER {}", quoted(role), quoted(user))
+    }
+
+    pub(crate) fn allow_snapshots(database: &str) -> String {
+        format!("ALTER DATABASE {} SET ALLOW_SNAPSHOT_ISOLATION ON", quoted(database))
+    }
+}

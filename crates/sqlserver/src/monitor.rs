@@ -1,0 +1,48 @@
+//! The status of a running task, and the periodic check of the capture job.
+
+use highwater_cdc::source::Status;
+use highwater_cdc::task::now_us;
+
+use crate::catalog::history::Clock;
+use crate::catalog::{Session, capture_job};
+use crate::error::Result;
+use crate::preflight::stopped_job;
+use crate::source::SqlServer;
+
+const STOPPED_JOB: &str = "capture job";
+
+impl SqlServer {
+    /// Reads the server's clock, and warns while the capture job does not run.
+    pub(crate) async fn check_capture_job(&mut self) -> Result<()> {
+        let Session { connection, database, clock, .. } = &mut self.session;
+        *clock = Clock::read(connection, &self.settings).await?;
+        let stall = capture_job::read(connection, database, clock, &self.settings).await?.stall;
+        // The status sentence has the cause, which changes with time.
+        let warning = format!("the capture job of database {} is not running", database.name);
+        self.context.warnings.replace(STOPPED_JOB, stall.as_ref().map(|_| warning));
+        self.polling.stall = stall;
+        Ok(())
+    }
+
+    pub(crate) fn change_status(&self) -> Status {
+        let (offset, database) = (&self.context.offset, &self.session.database);
+        let lsn = offset.lsn;
+        let committed = offset.anchor.map(|anchor| self.session.clock.utc(anchor.time));
+        let age = committed.map(|time| (now_us() - time).max(0) / 1_000_000);
+        let mut facts = vec![("commit_lsn", lsn.to_string()), ("database", database.name.clone())];
+        let activity = match (age.filter(|_| self.polling.has_backlog), &self.polling.stall) {
+            _ if !self.streams() => "snapshot.mode=initial_only reads no changes".to_owned(),
+            (Some(seconds), _) => {
+                facts.push(("lag_seconds", seconds.to_string()));
+                format!("reading changes at LSN {lsn}, committed {seconds} s ago")
+            }
+            (None, Some(why)) => {
+                let stall = stopped_job(database, why).what;
+                format!("no changes arrive after LSN {lsn}, because {stall}")
+            }
+            (None, None) => format!("waiting for changes after LSN {lsn}"),
+        };
+        facts.extend(age.map(|seconds| ("last_commit_seconds", seconds.to_string())));
+        Status::new(activity, facts)
+    }
+}

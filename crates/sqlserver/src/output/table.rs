@@ -1,0 +1,279 @@
+//! One version of a captured table, under the connector's rules for columns.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use highwater_cdc::columns::{ColumnName, ColumnRules, SourceTable};
+use highwater_cdc::encode::json_type;
+use highwater_cdc::schema::{
+    ColumnSchema, Key, ObservedColumns, Resolved, SchemaHistory, TableSchema,
+};
+use highwater_cdc::source::{Name as _, Output};
+use highwater_cdc::{Op, Origin};
+use highwater_connector::{Position, TableDescription, TableIdentity};
+use tiberius::ColumnData;
+
+use super::SourceBlock;
+use crate::client::{Page, sql};
+use crate::error::{DIALECT, Result};
+use crate::schema::{ChangeRow, Column, Image, Instance, Layout, TableName};
+use crate::settings::Settings;
+
+/// A captured table, prepared for encoding its rows as records.
+pub(crate) struct Table {
+    pub(crate) name: TableName,
+    pub(crate) instance: Instance,
+    pub(crate) layout: Arc<Layout>,
+    pub(crate) schema: TableSchema,
+    /// The select list for the change table.
+    pub(crate) change_list: String,
+    /// The select list for the source table.
+    pub(crate) source_list: String,
+    pub(crate) is_signal_table: bool,
+    /// Whether the version still has columns that were dropped, because unread rows may have them.
+    pub(crate) has_dropped_columns: bool,
+    has_modes: bool,
+    /// The estimated size of a row in bytes, from the last page that was read.
+    row_bytes: AtomicUsize,
+}
+
+/// The facts from which a table is described.
+pub(crate) struct TableSource<'a> {
+    pub(crate) name: &'a TableName,
+    pub(crate) instance: &'a Instance,
+    pub(crate) layout: &'a Arc<Layout>,
+    pub(crate) topic: Arc<str>,
+    /// The name before a rename. Its rules apply even if no description remembers them.
+    pub(crate) former_name: Option<String>,
+    /// Whether every row from before the table's last DDL statement is delivered.
+    pub(crate) is_past_ddl: bool,
+}
+
+/// The result of [`Table::describe`].
+pub(crate) struct Version {
+    pub(crate) table: Table,
+    pub(crate) resolved: Resolved,
+    /// The columns that were hidden until this version.
+    pub(crate) revealed: Vec<String>,
+    /// The warnings about columns that are hidden under a former name.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Table {
+    /// Returns the version of a table that applies from `position`, and adds it to the history if
+    /// it is new.
+    pub(crate) fn describe(
+        settings: &Settings,
+        history: &mut SchemaHistory,
+        source: &TableSource<'_>,
+        position: &str,
+    ) -> Result<Version> {
+        let TableSource { name, instance, layout, .. } = *source;
+        let (id, qualified, at) =
+            (settings.table_id(instance.source), name.to_string(), (position, 0));
+        let previous = history.by_id(&id);
+        let present = present_columns(source, previous.as_deref());
+        let is_present = |column: &Column| has_id(&present, &column.id.to_string());
+        let dropped_columns = dropped_columns(layout, previous.as_deref(), &present);
+        let mut identity =
+            TableIdentity { id: Some(id), dropped_columns, ..TableIdentity::default() };
+        let followed = settings.source.options.columns.follow(
+            history,
+            &SourceTable {
+                table: &qualified,
+                names: &[name.plain()],
+                related: source.former_name.as_slice(),
+                identity: &identity,
+                columns: &present,
+            },
+            at,
+        );
+        identity.hidden = followed.hidden;
+        let (mut columns, key) = delivered_columns(settings, &followed.rules, name, layout)?;
+        for (schema, column) in columns.iter_mut().zip(&layout.columns) {
+            schema.is_excluded |= !is_present(column);
+        }
+        let is_listed = |index: usize| !columns[index].is_excluded || key.contains(&index);
+        let listed = layout.columns.iter().enumerate().filter(|(index, _)| is_listed(*index));
+        let listed = listed.map(|(index, column)| highwater_connector::Column {
+            id: Some(column.id.to_string()),
+            name: column.name.clone(),
+            source_type: column.sql_type.to_string(),
+            json_type: json_type(&columns[index].logical_type, settings.source.modes.as_ref())
+                .to_owned(),
+            nullable: column.is_nullable,
+            key: key.contains(&index),
+            type_id: column.sql_type.to_string()
+                + if column.is_nullable { "" } else { " not null" },
+        });
+        let observed = ObservedColumns {
+            columns: listed.collect(),
+            keys_certain: true,
+            nulls_certain: true,
+            identity,
+        };
+        let resolved = history.resolve(&qualified, observed, at);
+        let is_signal_table = settings.is_signal_table(name);
+        let [change_list, source_list] = sql::select_lists(layout, |index| {
+            is_listed(index) || layout.key.contains(&index) || is_signal_table
+        });
+        let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
+        let names = [settings.login.database.as_str(), &name.schema, &name.table];
+        let version = resolved.description.version + settings.version_base;
+        let has_large = layout.columns.iter().any(|column| column.sql_type.is_large());
+        let table = Self {
+            schema: TableSchema::new(names, Arc::clone(&source.topic), version, columns, key),
+            name: name.clone(),
+            instance: instance.clone(),
+            layout: Arc::clone(layout),
+            change_list,
+            source_list,
+            is_signal_table,
+            has_dropped_columns: layout
+                .columns
+                .iter()
+                .any(|column| column.source.is_none() && is_present(column)),
+            has_modes: settings.source.modes.is_some(),
+            row_bytes: if has_large { 64 << 10 } else { 2 << 10 }.into(),
+        };
+        Ok(Version { table, resolved, revealed: followed.revealed, warnings: followed.warnings })
+    }
+
+    /// Appends the records of a row change or a snapshot row; see [`Output::change`].
+    pub(crate) fn write(
+        &self,
+        output: &mut Output,
+        op: Op<'_, Image<'_>>,
+        origin: Origin<'_>,
+        source: SourceBlock,
+        position: impl FnMut(bool) -> Arc<dyn Position>,
+    ) -> Result<()> {
+        // Rows from before a column became NOT NULL may have NULL in it, and so may deleted rows.
+        let has_nulls = self.has_modes
+            && match op {
+                Op::Create(row) | Op::Read(row) | Op::Delete(row) => row.has_stray_null(),
+                Op::Update { before, after, .. } => {
+                    before.iter().chain([&after]).any(Image::has_stray_null)
+                }
+                _ => false,
+            };
+        let relaxed = has_nulls.then(|| self.schema.relaxed());
+        output.change(relaxed.as_ref().unwrap_or(&self.schema), op, origin, source, position)
+    }
+
+    pub(crate) fn image<'a>(&'a self, values: &'a [ColumnData<'static>]) -> Image<'a> {
+        let (layout, columns) = (&*self.layout, self.schema.columns());
+        Image { layout, columns, has_modes: self.has_modes, values, row: None, other: &[] }
+    }
+
+    pub(crate) fn change_image<'a>(
+        &'a self,
+        row: &'a ChangeRow,
+        other: Option<&'a ChangeRow>,
+    ) -> Image<'a> {
+        let other = other.map_or(&[][..], |it| &it.values);
+        Image { row: Some(row), other, ..self.image(&row.values) }
+    }
+
+    /// Returns a description of the snapshot's sort order. A stored frontier (the last key read) is
+    /// valid only for the same order.
+    pub(crate) fn order_text(&self) -> String {
+        let columns = self.layout.order().into_iter().map(|it| {
+            let collation = it.sql_type.collation.as_deref().unwrap_or_default();
+            format!("{} {} {collation}{}", it.name, it.sql_type, it.direction())
+        });
+        columns.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the number of rows, up to `most`, that probably fit into `budget` bytes.
+    pub(crate) fn page_rows(&self, most: usize, budget: usize) -> usize {
+        let fitting = (budget / self.row_bytes.load(Ordering::Relaxed)).max(4);
+        // The server compiles and caches a plan for each number, so few numbers are used.
+        if fitting < most { 1 << fitting.ilog2() } else { most }
+    }
+
+    /// Updates the estimated row size from a page. The estimate falls slowly, because large rows
+    /// may follow small ones.
+    pub(crate) fn observe(&self, page: &Page) {
+        if let Some(average) = page.bytes.checked_div(page.rows.len()) {
+            let least = self.row_bytes.load(Ordering::Relaxed) / 4 + 1;
+            self.row_bytes.store((average + average / 4).max(least), Ordering::Relaxed);
+        }
+    }
+}
+
+fn has_id(columns: &[ColumnName], id: &str) -> bool {
+    columns.iter().any(|column| column.id.as_deref() == Some(id))
+}
+
+/// Returns the columns that a table has at the position that is being read, captured or not. A
+/// dropped column remains until the rows from before the drop are delivered.
+fn present_columns(
+    source: &TableSource<'_>,
+    previous: Option<&TableDescription>,
+) -> Vec<ColumnName> {
+    let was_dropped = |id: i32| {
+        previous.is_some_and(|previous| previous.identity.dropped_columns.contains(&id.to_string()))
+    };
+    let named = |id: i32, name: &String| ColumnName {
+        id: Some(id.to_string()),
+        name: name.clone(),
+        ..ColumnName::default()
+    };
+    let captured = source.layout.columns.iter();
+    let captured = captured.filter(|column| {
+        column.source.is_some() || !(source.is_past_ddl || was_dropped(column.id))
+    });
+    let mut present: Vec<_> = captured.map(|column| named(column.id, &column.name)).collect();
+    for column in &source.layout.missing {
+        // A new column may have taken the name of a dropped one.
+        if present.iter().all(|other| other.name != column.name) {
+            present.push(named(column.id, &column.name));
+        }
+    }
+    present
+}
+
+/// Returns the ids of the columns that were captured, delivered or hidden, and no longer exist.
+fn dropped_columns(
+    layout: &Layout,
+    previous: Option<&TableDescription>,
+    present: &[ColumnName],
+) -> Vec<String> {
+    let mut ids: Vec<String> = layout.columns.iter().map(|column| column.id.to_string()).collect();
+    if let Some(previous) = previous {
+        ids.extend(previous.columns.iter().filter_map(|column| column.id.clone()));
+        ids.extend(previous.identity.hidden.iter().filter_map(|column| column.id.clone()));
+    }
+    let is_uncaptured = |id: &str| layout.missing.iter().any(|column| column.id.to_string() == id);
+    ids.retain(|id| !has_id(present, id) && !is_uncaptured(id));
+    ids
+}
+
+/// Returns a layout's columns under the rules, and the indexes of the record key's columns.
+pub(crate) fn delivered_columns(
+    settings: &Settings,
+    rules: &ColumnRules,
+    name: &TableName,
+    layout: &Layout,
+) -> Result<(Vec<ColumnSchema>, Vec<usize>)> {
+    let plain = name.plain();
+    let names = || layout.columns.iter().map(|it| it.name.as_str());
+    let key = rules.key(&plain, names()).or(rules.key(&settings.full_name(&plain), names()));
+    let key = key.unwrap_or_else(|| layout.key.clone());
+    let mut columns = Vec::new();
+    for (index, column) in layout.columns.iter().enumerate() {
+        let logical = column.sql_type.logical(settings.source.modes.as_ref());
+        let mut schema = ColumnSchema::new(&column.name, logical, column.is_nullable);
+        // Snapshots store the table's own key as their progress.
+        if (key.contains(&index) || layout.key.contains(&index)) && rules.hides(&plain, &schema) {
+            return Err(DIALECT.wrong_config(format!(
+                "column {} of {plain} is part of a key, so it cannot be masked or excluded",
+                column.name
+            )));
+        }
+        rules.apply(&plain, &mut schema, column.sql_type.length());
+        columns.push(schema);
+    }
+    Ok((columns, key))
+}

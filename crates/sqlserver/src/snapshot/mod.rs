@@ -1,0 +1,320 @@
+//! Reads tables in chunks, between two windows of changes.
+//!
+//! A chunk contains every change that was delivered before it. It may also contain changes that the
+//! capture job has not copied yet. Those follow it with whole rows, so a copy by key converges.
+
+mod ending;
+pub(crate) mod request;
+mod schedule;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::source::{Cleanup, Job, Stamp, TableRead, before_first_row};
+use highwater_cdc::task::now_us;
+use highwater_cdc::{Op, SnapshotMark};
+use highwater_connector::{Position, SourceOffset};
+
+use crate::catalog::history;
+use crate::client::{Connection, Failure, sql};
+use crate::error::{Result, transient};
+use crate::offset::{Offset, Reading};
+use crate::output::{PAGE_BYTES, SourceBlock, Table};
+use crate::schema::{SortColumn, Style, TableName, Values, text};
+use crate::source::SqlServer;
+use crate::tracking::state::Cursor;
+
+/// The longest time that an open query waits for the worker. The limit exists because the query may
+/// hold a lock (rule R8).
+const PAUSE_LIMIT: Duration = Duration::from_secs(30);
+
+/// The resources of the running snapshots.
+#[derive(Default)]
+pub(crate) struct Snapshots {
+    /// The connection for snapshots, while there are any.
+    reader: Option<Connection>,
+    /// The tables whose last snapshot statement was blocked by a lock.
+    blocked: BTreeMap<TableName, schedule::Backoff>,
+}
+
+/// The position after a snapshot row. Few positions are stored, so the offset is built only on
+/// demand.
+#[derive(Debug)]
+struct RowPosition {
+    before_chunk: Arc<Offset>,
+    frontier: Vec<String>,
+    rows: u64,
+}
+
+impl RowPosition {
+    fn get(&self) -> Offset {
+        let mut offset = Offset::clone(&self.before_chunk);
+        if let Some(reading) = offset.reading.as_mut().map(Arc::make_mut) {
+            (reading.frontier, reading.rows) = (self.frontier.clone(), self.rows);
+        }
+        offset
+    }
+}
+
+impl Position for RowPosition {
+    fn offset(&self) -> SourceOffset {
+        self.get().offset()
+    }
+}
+
+/// One step of a table's snapshot.
+struct Chunk {
+    table: Arc<Table>,
+    job: Job<Cursor>,
+    stamp: Stamp,
+}
+
+/// The result of a step's query.
+enum ChunkEnd {
+    /// The table has more rows, or the step must be repeated.
+    More,
+    Last,
+    Failed(Failure),
+}
+
+impl SqlServer {
+    /// Reads the next chunk of a table. Returns true if the snapshot made progress.
+    pub(crate) async fn snapshot_step(&mut self, name: &TableName) -> Result<bool> {
+        let Some(mut job) = self.context.jobs.job(name).cloned() else { return Ok(false) };
+        let Some(table) = self.tables.get(name).cloned() else {
+            return self.empty_departed(name, &job).map(|()| true);
+        };
+        if job.request.is_none() {
+            job.condition = self.settings.snapshot_condition(name);
+        }
+        let stamp = self.stamp(&job, &table.order_text());
+        let mut chunk = Chunk { table, job, stamp };
+        let mut reader = match self.snapshots.reader.take() {
+            Some(reader) => reader,
+            None => self.open_reader().await?,
+        };
+        // A listener may give the two connections different replicas. Older rows would undo changes.
+        if self.session.database.is_replica {
+            let newest = history::bounds(&mut reader).await?.map(|(_, newest)| newest);
+            if newest < self.context.offset.anchor.map(|anchor| anchor.lsn) {
+                self.snapshots.reader = Some(reader);
+                return Ok(false);
+            }
+        }
+        let end = if chunk.table.layout.order().is_empty() {
+            self.read_whole(&mut reader, &mut chunk).await?
+        } else {
+            self.read_keyed(&mut reader, &mut chunk).await?
+        };
+        self.snapshots.reader = Some(reader);
+        self.copy_progress_to_job();
+        match end {
+            ChunkEnd::More => self.context.jobs.notify_progress(name),
+            ChunkEnd::Last => self.finish(&mut chunk).await?,
+            ChunkEnd::Failed(failure) => return self.fail(&chunk, failure).await.map(|()| false),
+        }
+        self.snapshots.blocked.remove(name);
+        self.context.save_state();
+        Ok(true)
+    }
+
+    fn stamp(&self, job: &Job<Cursor>, order: &str) -> Stamp {
+        let (lsn, time_us) = (self.context.offset.lsn.sortable(), now_us());
+        Stamp {
+            point: format!("{lsn}/{time_us:016x}/{}", job.cursor.tag(order)),
+            index: 0,
+            time_us,
+        }
+    }
+
+    /// Copies the offset's snapshot progress to its job, from which the status and the report take it.
+    pub(crate) fn copy_progress_to_job(&mut self) {
+        let reading = self.context.offset.reading.as_ref();
+        if let Some(reading) = reading.and_then(|reading| self.reading(&reading.table)).cloned() {
+            self.context.jobs.change_job(&reading.table, |job| {
+                (job.rows, job.cursor.is_begun) = (reading.rows, true);
+            });
+        }
+    }
+
+    pub(crate) async fn open_reader(&mut self) -> Result<Connection> {
+        let mut reader = Connection::open(&self.settings.login).await?;
+        reader.all(sql::LOCK_TIMEOUT).await?;
+        if self.session.database.allows_snapshots {
+            reader.all(sql::SNAPSHOT_ISOLATION).await?;
+        }
+        Ok(reader)
+    }
+
+    /// Reads the next chunk of a table with a key, starting after the last key read.
+    async fn read_keyed(&mut self, reader: &mut Connection, chunk: &mut Chunk) -> Result<ChunkEnd> {
+        let table = Arc::clone(&chunk.table);
+        let (columns, order) = (table.layout.order(), table.order_text());
+        let begun = self.reading(&table.name).filter(|reading| reading.order == order).cloned();
+        let frontier = begun.as_ref().map_or(&[][..], |reading| &reading.frontier);
+        let limit = table.page_rows(self.settings.source.chunk_rows, PAGE_BYTES);
+        let (source, condition) =
+            ((&table.name, &*table.source_list), chunk.job.condition.as_deref());
+        // One more row shows whether the chunk's last row is the table's.
+        let query = sql::chunk(source, (&columns, frontier), condition, Some(limit + 1));
+        let mut page = match reader.page(query, limit + 1, PAGE_BYTES).await {
+            Ok(page) => page,
+            Err(failure) => return Ok(ChunkEnd::Failed(failure)),
+        };
+        table.observe(&page);
+        page.rows.truncate(limit);
+        // These checks follow the read, so that a new mask or policy cannot have affected the page.
+        if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
+            return Ok(ChunkEnd::More);
+        }
+        let has_last_row = page.is_last && !page.rows.is_empty();
+        let last_mark =
+            if has_last_row { Some(self.last_mark(reader, chunk).await?) } else { None };
+        if begun.is_none() {
+            self.begin_table(chunk, order)?;
+        }
+        let (before_chunk, mut buffer) = (Arc::new(self.context.offset.clone()), String::new());
+        let first = begun.map_or(0, |reading| reading.rows) + 1;
+        chunk.stamp.index = first;
+        for (rows, (index, values)) in (first..).zip(page.rows.iter().enumerate()) {
+            let part = |column: &SortColumn<'_>| {
+                Some(text(values.get(column.index)?, Style::Sql, &mut buffer)?.to_owned())
+            };
+            let frontier = columns.iter().map(part).collect::<Option<_>>();
+            let frontier =
+                frontier.ok_or_else(|| transient(format!("a key of {} is NULL", table.name)))?;
+            let position =
+                Arc::new(RowPosition { before_chunk: Arc::clone(&before_chunk), frontier, rows });
+            let is_chunk_end = index + 1 == page.rows.len();
+            self.row(chunk, values, rows, last_mark.filter(|_| is_chunk_end), position.clone())?;
+            if is_chunk_end || self.context.is_full() {
+                self.context.offset = position.get();
+                self.flush_if_full().await?;
+            }
+        }
+        Ok(if page.is_last { ChunkEnd::Last } else { ChunkEnd::More })
+    }
+
+    /// Reads a table without a key in one statement. A restart reads it from the beginning.
+    async fn read_whole(&mut self, reader: &mut Connection, chunk: &mut Chunk) -> Result<ChunkEnd> {
+        if self.follow_catalog().await? || self.refuse_filtered(chunk).await? {
+            return Ok(ChunkEnd::More);
+        }
+        let table = Arc::clone(&chunk.table);
+        let source = (&table.name, table.source_list.as_str());
+        let query = sql::chunk(source, (&[], &[]), chunk.job.condition.as_deref(), None);
+        let mut rows = match reader.query(query).await {
+            Ok(rows) => rows,
+            Err(failure) => return Ok(ChunkEnd::Failed(failure)),
+        };
+        self.begin_table(chunk, String::new())?;
+        let too_slow =
+            |_| transient(format!("the snapshot of {} waited too long for the log", table.name));
+        if self.settings.source.is_per_table {
+            // A restart must know that the topic may have rows of this attempt.
+            tokio::time::timeout(PAUSE_LIMIT, self.context.checkpoint())
+                .await
+                .map_err(too_slow)??;
+        }
+        // Each row is held until the next one shows that it is not the last.
+        let (position, mut count, mut held) = (self.context.position(), 0, None);
+        let end = loop {
+            let values = match rows.next().await {
+                Ok(Some(values)) => values,
+                end => break end,
+            };
+            let Some(values) = held.replace(values) else { continue };
+            count += 1;
+            self.row(chunk, &values, count, None, Arc::clone(&position))?;
+            tokio::time::timeout(PAUSE_LIMIT, self.flush_if_full()).await.map_err(too_slow)??;
+        };
+        drop(rows);
+        if let Some(values) = held.filter(|_| end.is_ok()) {
+            let last = self.last_mark(reader, chunk).await?;
+            count += 1;
+            self.row(chunk, &values, count, Some(last), position)?;
+        }
+        self.context.offset.reading.iter_mut().for_each(|read| Arc::make_mut(read).rows = count);
+        Ok(match end {
+            Err(failure) => ChunkEnd::Failed(failure),
+            Ok(_) if self.refuse_filtered(chunk).await? => ChunkEnd::More,
+            Ok(_) => ChunkEnd::Last,
+        })
+    }
+
+    /// Returns the mark of a table's last row: `Last` if the other tables of the first snapshot
+    /// are empty. A table that cannot be queried now counts as not empty.
+    async fn last_mark(&mut self, reader: &mut Connection, chunk: &Chunk) -> Result<SnapshotMark> {
+        let mut after = None;
+        loop {
+            let is_next = |(name, job): &(&TableName, &Job<Cursor>)| {
+                job.is_first && **name != chunk.table.name && Some(*name) > after.as_ref()
+            };
+            let others = self.context.jobs.waiting().filter(is_next);
+            let Some(name) = others.map(|(name, _)| name).min().cloned() else {
+                return Ok(SnapshotMark::Last);
+            };
+            if !chunk.job.is_first || self.snapshots.blocked.contains_key(&name) {
+                return Ok(SnapshotMark::LastOfTable);
+            }
+            let query = sql::any_row(&name, self.settings.snapshot_condition(&name).as_deref());
+            match reader.all(query).await {
+                Ok(rows) if rows.is_empty() => after = Some(name),
+                Err(failure) if failure.number.is_none() => return Err(failure.into()),
+                _ => return Ok(SnapshotMark::LastOfTable),
+            }
+        }
+    }
+
+    fn begin_table(&mut self, chunk: &mut Chunk, order: String) -> Result<()> {
+        let (context, table) = (&mut self.context, chunk.table.name.clone());
+        let cursor = &mut chunk.job.cursor;
+        // On a trail, the new mark voids the rows of an earlier attempt.
+        cursor.has_old_keys |= cursor.is_begun && self.settings.source.is_per_table;
+        cursor.is_begun = true;
+        context.jobs.change_job(&table, |job| job.cursor = cursor.clone());
+        context.save_state();
+        let began = (chunk.stamp.point.clone(), context.output.generation());
+        context.offset.reading =
+            Some(Arc::new(Reading { table, began, order, frontier: Vec::new(), rows: 0 }));
+        let read = self.table_read(&chunk.table, &chunk.job);
+        self.write_cleanup(chunk, before_first_row(&self.settings.source, read))
+    }
+
+    fn table_read(&self, table: &Table, job: &Job<Cursor>) -> TableRead {
+        let is_per_table = self.settings.source.is_per_table;
+        TableRead {
+            is_partial: job.condition.is_some() && (is_per_table || !table.is_signal_table),
+            is_repeat: job.cursor.has_old_keys,
+            has_key: table.schema.key_columns().next().is_some(),
+        }
+    }
+
+    /// Writes a cleanup that is one record: a snapshot mark, or a truncate.
+    fn write_cleanup(&mut self, chunk: &mut Chunk, cleanup: Cleanup) -> Result<()> {
+        let (lsn, position) = (self.context.offset.lsn, self.context.position());
+        let point = lsn.to_string();
+        let Some(op) = cleanup.op(&point) else { return Ok(()) };
+        let mark = if chunk.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };
+        let (table, origin) = (&chunk.table.schema, chunk.stamp.origin(mark));
+        self.context
+            .output
+            .change(table, op, origin, SourceBlock::at(lsn), |_| Arc::clone(&position))
+    }
+
+    /// Writes the table's row with this number, counted from 1. `last` is the mark of the last row.
+    fn row(
+        &mut self,
+        Chunk { table, job, stamp }: &mut Chunk,
+        values: &Values,
+        number: u64,
+        last: Option<SnapshotMark>,
+        position: Arc<dyn Position>,
+    ) -> Result<()> {
+        let context = &mut self.context;
+        let origin = stamp.origin(context.jobs.row_mark(job, number, last));
+        let (op, source) = (Op::Read(table.image(values)), SourceBlock::at(context.offset.lsn));
+        table.write(&mut context.output, op, origin, source, |_| Arc::clone(&position))
+    }
+}

@@ -1,0 +1,39 @@
+//! Checks the tables of an operator's request for a snapshot.
+
+use highwater_cdc::source::{Name as _, check_partial_read};
+use highwater_cdc::task::request::{Arguments, invalid, table_named};
+
+use crate::catalog::Session;
+use crate::client::sql;
+use crate::error::Result;
+use crate::preflight::row_security;
+use crate::schema::TableName;
+use crate::settings::Settings;
+
+/// Returns the requested tables, after a trial read of each.
+pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
+    let Session { mut connection, database, catalog, .. } = Session::open(settings).await?;
+    let mut found = Vec::new();
+    for asked in &arguments.tables {
+        let captured = catalog.tables().filter_map(|(name, all)| Some((name, *all.last()?)));
+        let (name, instance) = table_named(asked, captured, |(name, _)| {
+            [name.to_string(), name.plain(), name.table.clone()]
+        })?;
+        check_partial_read(arguments, name, !catalog.layout(instance, &database)?.key.is_empty())?;
+        if let Some(error) =
+            row_security::filtered(settings, &mut connection, name, instance).await?
+        {
+            return Err(invalid(error.what, error.remedy));
+        }
+        let trial = sql::chunk((name, "NULL"), (&[], &[]), arguments.condition.as_deref(), Some(0));
+        match connection.all(trial).await {
+            Err(failure) if failure.number.is_some() && !failure.is_blocked() => {
+                let what = format!("{} cannot be read: {}", name.plain(), failure.message);
+                return Err(invalid(what, "correct the condition, or grant SELECT on the table"));
+            }
+            other => drop(other?),
+        }
+        found.push(name.clone());
+    }
+    Ok(found)
+}

@@ -1,0 +1,116 @@
+//! The running reader of one database: windows of changes, and snapshot chunks between them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::source::{CapturedTables, Context, DatabaseSource, Name as _, Status};
+use highwater_connector::{BY_ITSELF, ConnectorError, Retry, SourceOffset, TableDescription};
+
+use crate::catalog::Session;
+use crate::changes::{Barrier, Polling};
+use crate::error::Result;
+use crate::output::Table;
+use crate::schema::TableName;
+use crate::settings::{Settings, VERSIONS};
+use crate::snapshot::Snapshots;
+use crate::startup::is_lost_position;
+use crate::tracking::Notices;
+use crate::tracking::state::{Cursor, Entry, TableState};
+
+/// The source that reads a database's change tables.
+pub struct SqlServer {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) context: Context<Self>,
+    pub(crate) session: Session,
+    /// The current version of each captured table.
+    pub(crate) tables: BTreeMap<TableName, Arc<Table>>,
+    pub(crate) polling: Polling,
+    pub(crate) barrier: Barrier,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) notices: Notices,
+}
+
+impl CapturedTables<TableName> for SqlServer {
+    fn captured(&self) -> Vec<TableName> {
+        self.tables.keys().cloned().collect()
+    }
+
+    /// Debezium's patterns match `database.schema.table`.
+    fn pattern_names(&self, name: &TableName) -> Vec<String> {
+        vec![self.settings.full_name(&name.plain()), name.plain()]
+    }
+}
+
+#[async_trait]
+impl DatabaseSource for SqlServer {
+    type Cursor = Cursor;
+    type TableState = TableState;
+    type Header = ();
+    type Entry = Entry;
+    /// A time on the server's clock. No query returns the end of the transaction log.
+    type LogEnd = i64;
+
+    async fn open(context: Context<Self>, stored: Option<SourceOffset>) -> Result<Self> {
+        Self::start(context, stored.as_ref()).await
+    }
+
+    fn context(&mut self) -> &mut Context<Self> {
+        &mut self.context
+    }
+
+    async fn read_changes(&mut self, wait: Duration) -> Result<()> {
+        self.announce().await?;
+        self.poll(wait).await
+    }
+
+    fn next_job(&mut self) -> Option<TableName> {
+        self.choose_job()
+    }
+
+    async fn read_chunk(&mut self, table: &TableName) -> Result<bool> {
+        self.snapshot_step(table).await
+    }
+
+    async fn log_end(&mut self) -> Result<i64> {
+        self.open_barrier().await
+    }
+
+    async fn has_passed(&mut self, time: &i64) -> Result<bool> {
+        self.has_read_until(*time).await
+    }
+
+    fn status(&mut self) -> Status {
+        self.change_status()
+    }
+
+    fn snapshot_obstacle(&self, table: &TableName) -> Option<String> {
+        self.obstacle(table).map(|obstacle| format!("waiting {obstacle}"))
+    }
+
+    async fn before_signal(&mut self) -> Result<()> {
+        self.follow_catalog().await.map(drop)
+    }
+
+    /// Keeps the descriptions in this database's range of versions.
+    fn own_descriptions(
+        settings: &Settings,
+        stored: Vec<TableDescription>,
+    ) -> Vec<TableDescription> {
+        let own = stored.into_iter().filter_map(|description| {
+            let version = description.version.checked_sub(settings.version_base)?;
+            (version < VERSIONS).then_some(TableDescription { version, ..description })
+        });
+        own.collect()
+    }
+
+    /// Retries after a lost position, because only a start can begin a new snapshot's generation.
+    fn amend_error(settings: &Settings, error: ConnectorError) -> ConnectorError {
+        if is_lost_position(settings, &error) {
+            ConnectorError { retry: Retry::Backoff, remedy: BY_ITSELF.to_owned(), ..error }
+        } else {
+            error
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Resumes at the stored offset, or begins at the newest captured commit.
+
+mod recovery;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_cdc::source::{Context, SnapshotMode};
+use highwater_connector::{ConnectorError, SourceOffset};
+
+use crate::catalog::{Session, history, user_tables};
+use crate::changes::{Barrier, Polling};
+use crate::client::NO_TLS;
+use crate::error::{Result, code};
+use crate::offset::{Lsn, Offset};
+use crate::preflight::{stored_offset, tables};
+use crate::settings::Settings;
+use crate::snapshot::Snapshots;
+use crate::source::SqlServer;
+use crate::tracking::Notices;
+
+/// Returns true if `snapshot.mode` makes the connector respond to this error by starting over.
+pub(crate) fn is_lost_position(settings: &Settings, error: &ConnectorError) -> bool {
+    settings.source.snapshot.may_start_over()
+        && [code::CLEANED, code::OTHER_DATABASE, code::OFFSET].contains(&error.code)
+}
+
+impl SqlServer {
+    pub(crate) async fn start(
+        context: Context<Self>,
+        stored: Option<&SourceOffset>,
+    ) -> Result<Self> {
+        let settings = Arc::clone(&context.settings);
+        let mut source = Self {
+            session: Session::open(&settings).await?,
+            settings: Arc::clone(&settings),
+            context,
+            tables: BTreeMap::new(),
+            polling: Polling::default(),
+            barrier: Barrier::default(),
+            snapshots: Snapshots::default(),
+            notices: Notices::default(),
+        };
+        let resumed = match stored_offset(&settings, stored) {
+            Ok(Some(offset)) if settings.source.snapshot != SnapshotMode::Always => {
+                source.resume(offset).await.map(|()| true)
+            }
+            other => other.map(|_| false),
+        };
+        match resumed {
+            Ok(true) => {}
+            Ok(false) => source.begin(stored.is_some()).await?,
+            Err(error) if is_lost_position(&settings, &error) => {
+                tracing::warn!("starting over with a new snapshot, because {}", error.what);
+                source.begin(true).await?;
+            }
+            Err(error) => return Err(error),
+        }
+        if source.session.connection.is_downgraded {
+            source.context.warnings.raise("encryption", "", NO_TLS.to_owned());
+        }
+        source.adopt_tables(true).await?;
+        source.copy_progress_to_job();
+        source.context.save_state();
+        source.recover_snapshots().await?;
+        Ok(source)
+    }
+
+    async fn resume(&mut self, offset: Offset) -> Result<()> {
+        self.context.resume(offset).await?;
+        if !self.streams() {
+            return Ok(());
+        }
+        if self.context.offset.state.is_none() {
+            self.session.anchor(&mut self.context.offset).await?;
+            self.session.check(&self.context.offset).await?;
+        }
+        self.compare_history().await?;
+        // Without a table's rows, the other events of a transaction would get identities that are taken.
+        if self.has_lost_instance()? {
+            self.context.offset.reopen();
+            self.context.start_generation().await?;
+        }
+        Ok(())
+    }
+
+    /// Starts at the newest captured commit.
+    async fn begin(&mut self, had_offset: bool) -> Result<()> {
+        let Session { connection, database, catalog, .. } = &mut self.session;
+        let all = user_tables(connection).await?;
+        tables::missing(&self.settings, database, &all).map_or(Ok(()), Err)?;
+        for instance in catalog.tables().flat_map(|(_, instances)| instances) {
+            catalog.layout(instance, database)?;
+        }
+        let anchor = history::newest(connection).await?;
+        let lsn = anchor.map_or(Lsn::ZERO, |commit| commit.lsn);
+        let offset = Offset { lsn, anchor, is_first: true, ..Offset::default() };
+        self.context.begin(offset, had_offset).await
+    }
+}

@@ -1,0 +1,149 @@
+//! Handles the tables that are no longer captured under their name: dropped, renamed, deselected,
+//! or without a capture instance.
+
+use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::{Job, Name as _, TableJobs};
+use highwater_connector::{ConnectorError, ErrorKind};
+
+use super::notices::Notice;
+use super::state::{Capture, Cursor};
+use crate::client::sql;
+use crate::error::{Result, code};
+use crate::preflight::tables;
+use crate::schema::{Instance, TableName, UserTable};
+use crate::source::SqlServer;
+
+/// The kind of the warning that a table's name no longer exists.
+const DEPARTED: &str = "departed table";
+
+impl SqlServer {
+    /// Returns the stored tables that no longer have an instance, or are no longer selected.
+    pub(super) fn vanished(&self) -> Vec<(TableName, Capture)> {
+        let stored = self.context.state.tables().iter();
+        let gone = stored.filter(|(name, _)| !self.session.catalog.has(name));
+        gone.map(|(name, table)| (name.clone(), table.capture)).collect()
+    }
+
+    /// Moves the state of renamed tables to their new names, so that they are not read again.
+    pub(super) fn follow_renames(&mut self) {
+        let (context, catalog) = (&mut self.context, &self.session.catalog);
+        let renamed = context.state.tables().iter().filter_map(|(old, state)| {
+            let instance = catalog.instances.iter().find(|instance| state.capture.is(instance))?;
+            let new = instance.table.as_ref().filter(|new| *new != old && catalog.has(new))?;
+            // Consumers can follow only an id that they have received.
+            context.output.history.by_id(&self.settings.table_id(instance.source))?;
+            Some((old.clone(), new.clone(), state.clone()))
+        });
+        let mut moves = Vec::new();
+        // All old names are freed first, because two tables may have swapped theirs.
+        for (old, new, state) in renamed.collect::<Vec<_>>() {
+            self.tables.remove(&old);
+            context.state.set_table(&old, None);
+            context.warnings.clear_subject(&old);
+            moves.push((new, state, context.jobs.remove(&old)));
+        }
+        for (new, state, jobs) in moves {
+            context.state.set_table(&new, Some(state));
+            context.jobs.set(&new, jobs);
+        }
+    }
+
+    /// Stops reading a table. Returns true if its name no longer exists.
+    pub(super) fn forget(
+        &mut self,
+        name: &TableName,
+        capture: Capture,
+        all: &[UserTable],
+    ) -> Result<bool> {
+        let database = &self.session.database;
+        let instance = self.session.catalog.instances.iter().find(|other| capture.is(other));
+        let is_selected = self.settings.selects(name, all);
+        if let Some(Instance { table: None, name: instance, .. }) = instance.filter(|_| is_selected)
+        {
+            // Only the capture job marks the instance of a dropped table, so this is retried.
+            let what = format!(
+                "{name} is no longer visible to user {}, but its capture instance {instance} exists",
+                database.user
+            );
+            let remedy = format!(
+                "if the table was dropped, wait for the capture job's next scan; otherwise {}",
+                tables::denied(database, name).remedy
+            );
+            let error = ConnectorError::again(code::PERMISSION, ErrorKind::Source, what);
+            return Err(ConnectorError { remedy, ..error });
+        }
+        self.tables.remove(name);
+        let context = &mut self.context;
+        context.output.topics.release(&name.to_string());
+        context.state.set_table(name, None);
+        context.jobs.remove(name);
+        context.warnings.clear_subject(name);
+        let exists = all.iter().any(|table| table.name == *name);
+        if exists && is_selected {
+            tracing::warn!("{name} has no capture instance any more, so its changes are lost");
+            context.jobs.mark_stale(name, "it needs a new capture instance".to_owned());
+        }
+        Ok(!exists && is_selected)
+    }
+
+    /// Returns the tables without a capture instance whose name no longer exists, and forgets the
+    /// staleness of those and of deselected tables.
+    pub(super) fn forget_untracked(&mut self, all: &[UserTable]) -> Vec<TableName> {
+        let is_untracked = |(name, jobs): &(&TableName, &TableJobs<Cursor>)| {
+            jobs.stale_reason().is_some() && !self.session.catalog.has(name)
+        };
+        let untracked = self.context.jobs.tables().iter().filter(is_untracked);
+        let mut departed = Vec::new();
+        for name in untracked.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            let is_selected = self.settings.selects(&name, all);
+            if !is_selected || all.iter().all(|table| table.name != name) {
+                self.context.jobs.remove(&name);
+                departed.extend(is_selected.then_some(name));
+            }
+        }
+        departed
+    }
+
+    /// Returns the selected names that consumers know from before a new start, and that no longer
+    /// exist.
+    pub(super) fn departed_before_start(&self, all: &[UserTable]) -> Vec<TableName> {
+        let described = self.context.output.history.current();
+        let names = described.iter().filter_map(|description| TableName::parse(&description.table));
+        let is_gone = |name: &TableName| all.iter().all(|table| table.name != *name);
+        names.filter(|name| is_gone(name) && self.settings.selects(name, all)).collect()
+    }
+
+    /// Tells consumers that a name no longer exists. A table that the user cannot see counts as
+    /// dropped only if the user may see all tables.
+    pub(super) async fn depart(&mut self, name: &TableName, all: &[UserTable]) -> Result<()> {
+        let described = self.context.output.history.newest(&name.to_string());
+        let id = described.and_then(|description| description.identity.id.clone());
+        let is_renamed = all.iter().any(|table| Some(self.settings.table_id(table.object)) == id);
+        let is_dropped =
+            !is_renamed && self.session.connection.one(sql::SEES_DEFINITIONS).await?.flag(0);
+        if is_dropped {
+            let position = self.notice_position(None);
+            let history = &mut self.context.output.history;
+            let dropped = history.drop_table(&name.to_string(), id.as_deref(), (&position, 0));
+            self.notices.waiting.extend(dropped.map(|drop| Notice::new(name, position, drop)));
+        }
+        // A topic outlives its table, and with deletes skipped consumers keep rows on purpose.
+        let settings = &self.settings.source;
+        let is_emptied = (is_renamed || is_dropped)
+            && !settings.is_per_table
+            && !settings.skipped.delete
+            && settings.handling(ChangeHandling::Warn) == ChangeHandling::Snapshot;
+        let result = if is_emptied {
+            let reason = Some(format!("{name} no longer exists"));
+            self.context
+                .jobs
+                .queue(name, Job { reason, cursor: Cursor::repeat(), ..Job::default() });
+            "consumers' copies are emptied"
+        } else {
+            "its last changes may be missing, and consumers keep its rows"
+        };
+        let warning = format!("{name} was dropped or renamed; {result}");
+        self.context.warnings.raise(DEPARTED, name, warning);
+        Ok(())
+    }
+}

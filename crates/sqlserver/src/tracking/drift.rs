@@ -1,0 +1,107 @@
+//! Finds the schema changes that alter values without row events. No I/O.
+
+use highwater_cdc::schema::{SchemaAction, SchemaChange};
+
+/// The effect of a table's new version on the rows that consumers already have.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Drift {
+    /// The reason that those rows are wrong, if they are.
+    pub(super) reason: Option<String>,
+    /// The newly delivered columns. Those rows are wrong unless all their values are NULL.
+    pub(super) added: Vec<String>,
+}
+
+/// Examines a change. `type_changes` counts the statements that have altered the type of a captured
+/// column since the previous version, and `revealed` lists the columns that are no longer hidden.
+pub(super) fn drift(
+    change: Option<&SchemaChange>,
+    type_changes: u32,
+    revealed: &[String],
+    is_per_table: bool,
+) -> Drift {
+    let (mut drift, mut widenings) = (Drift::default(), 0);
+    for action in change.iter().flat_map(|change| &change.actions) {
+        match action {
+            SchemaAction::ColumnAdded { name, .. } => drift.added.push(name.clone()),
+            SchemaAction::ColumnRetyped { from, to, .. } if keeps_values(from, to) => {
+                widenings += 1
+            }
+            SchemaAction::ColumnRetyped { name, from, to, .. } => {
+                drift.reason = Some(format!("column {name} was converted from {from} to {to}"));
+            }
+            SchemaAction::KeyChanged { .. } if is_per_table => {
+                drift.reason = Some("its key changed".to_owned());
+            }
+            _ => {}
+        }
+    }
+    if !revealed.is_empty() {
+        drift.reason = Some(format!("its columns {} are no longer hidden", revealed.join(", ")));
+    }
+    // A column may have been narrowed and then widened again.
+    if type_changes > widenings {
+        drift.reason.get_or_insert_with(|| "the type of a column was changed".to_owned());
+    }
+    if drift.reason.is_some() {
+        drift.added.clear();
+    }
+    drift
+}
+
+/// A declared type, such as `decimal(9,3)`. A missing size, and `max`, count as unlimited.
+struct Declared<'a> {
+    name: &'a str,
+    size: u32,
+    scale: u32,
+}
+
+impl<'a> Declared<'a> {
+    fn parse(text: &'a str) -> Self {
+        let mut parts = text.split(['(', ',', ')']);
+        let name = parts.next().unwrap_or_default();
+        let mut number = || parts.next().and_then(|digits| digits.parse().ok());
+        Self { name, size: number().unwrap_or(u32::MAX), scale: number().unwrap_or(0) }
+    }
+}
+
+/// Returns true if every value of type `from` is the same value after its conversion to `to`.
+fn keeps_values(from: &str, to: &str) -> bool {
+    let integer_rank =
+        |name| ["tinyint", "smallint", "int", "bigint"].iter().position(|n| *n == name);
+    let (old, new) = (Declared::parse(from), Declared::parse(to));
+    match (old.name, new.name) {
+        ("decimal" | "numeric", "decimal" | "numeric") => {
+            new.scale >= old.scale
+                && new.size.saturating_sub(new.scale) >= old.size.saturating_sub(old.scale)
+        }
+        ("varchar" | "text", "varchar" | "nvarchar")
+        | ("nvarchar" | "ntext", "nvarchar")
+        | ("varbinary" | "image", "varbinary")
+        | ("time", "time")
+        | ("datetime2", "datetime2")
+        | ("datetimeoffset", "datetimeoffset") => new.size >= old.size,
+        _ => integer_rank(old.name).is_some_and(|rank| integer_rank(new.name) >= Some(rank)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_widening_keeps_values() {
+        for (from, to, expected) in [
+            ("int", "bigint", true),
+            ("int", "varchar(20)", false),
+            ("decimal(5,1)", "numeric(9,3)", true),
+            ("decimal(9,3)", "decimal(12,2)", false),
+            ("varchar(9)", "nvarchar(max)", true),
+            ("nvarchar(9)", "varchar(max)", false),
+            ("char(3)", "char(5)", false),
+            ("datetime2(7)", "datetime2(0)", false),
+            ("real", "float", false),
+        ] {
+            assert_eq!(keeps_values(from, to), expected, "{from} to {to}");
+        }
+    }
+}

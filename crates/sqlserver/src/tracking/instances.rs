@@ -1,0 +1,95 @@
+//! Decides from which capture instance a table is read, and whether changes were lost. No I/O.
+
+use std::fmt::Display;
+
+use highwater_connector::ConnectorError;
+
+use super::state::Capture;
+use crate::catalog::Catalog;
+use crate::error::{code, lost_position};
+use crate::offset::{Lsn, Offset};
+use crate::schema::Instance;
+
+/// Whether a capture instance has all of a table's undelivered changes and, if not, the reason.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Continuity {
+    /// The instance has every undelivered change of the table.
+    Complete,
+    /// The table was not captured before.
+    New,
+    /// The instance replaced another instance too late, or its table replaced another table.
+    Replaced,
+    /// CDC cleanup has deleted changes that were not yet delivered.
+    Cleaned,
+}
+
+/// The way in which a table's name was captured until now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Known {
+    Never,
+    /// The table has lost its last capture instance.
+    Interrupted,
+    From(Capture),
+}
+
+/// Chooses the capture instance from which to read a table's changes starting at LSN `first`. As in
+/// Debezium, that is the newest instance whose start LSN has been reached.
+pub(crate) fn choose<'a>(
+    instances: &[&'a Instance],
+    known: Known,
+    first: Lsn,
+) -> Option<(&'a Instance, Continuity)> {
+    let all = || instances.iter().copied();
+    let begun = all().filter(|it| it.start <= first).max_by_key(|it| (it.created, it.id));
+    let chosen = begun.or(all().min_by_key(|it| it.start))?;
+    let capture = match known {
+        Known::Never => return Some((chosen, Continuity::New)),
+        Known::From(capture) if capture.source == chosen.source.id => capture,
+        Known::From(_) | Known::Interrupted => return Some((chosen, Continuity::Replaced)),
+    };
+    Some(match (begun, all().find(|it| capture.is(it))) {
+        (Some(begun), _) => (begun, Continuity::Complete),
+        (None, Some(own)) if own.start == capture.since => (own, Continuity::Complete),
+        (None, Some(own)) => (own, Continuity::Cleaned),
+        (None, None) => (chosen, Continuity::Replaced),
+    })
+}
+
+/// Returns the last LSN before each point at which a table may switch to another instance.
+fn switches(catalog: &Catalog) -> impl Iterator<Item = Lsn> {
+    let pairs = catalog.tables().filter(|(_, instances)| instances.len() > 1);
+    pairs.flat_map(|(_, instances)| instances).map(|instance| instance.start.previous())
+}
+
+/// Returns the next LSN, from `first` on, after which a table may have a new version.
+pub(crate) fn next_boundary(catalog: &Catalog, first: Lsn) -> Option<Lsn> {
+    let instances = catalog.tables().flat_map(|(_, instances)| instances);
+    let statements = instances.filter_map(|instance| instance.last_ddl);
+    switches(catalog).chain(statements).filter(|lsn| *lsn >= first).min()
+}
+
+/// Returns the LSN after which every table is read from its newest instance.
+pub(crate) fn last_switch(catalog: &Catalog) -> Option<Lsn> {
+    switches(catalog).max()
+}
+
+/// Returns an error if CDC cleanup has removed unread changes of a table. It does not use the
+/// stored table state: it looks for a capture instance that was created before the offset but now
+/// starts after it.
+pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
+    let time = offset.anchor.filter(|_| !offset.is_first)?.time;
+    catalog.tables().find_map(|(name, instances)| {
+        let oldest = instances.into_iter().min_by_key(|it| it.start)?;
+        let is_cleaned = oldest.start > offset.first_unread() && oldest.created < time;
+        is_cleaned.then(|| cleaned(name, offset, oldest.start))
+    })
+}
+
+pub(crate) fn cleaned(subject: impl Display, offset: &Offset, low_bound: Lsn) -> ConnectorError {
+    let what = format!(
+        "cleanup has removed the changes of {subject} below LSN {low_bound}, but the connector has \
+         only reached LSN {}",
+        offset.lsn
+    );
+    lost_position(code::CLEANED, what)
+}

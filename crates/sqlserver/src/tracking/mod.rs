@@ -1,0 +1,275 @@
+//! Follows the capture instances: new tables, switches, changed columns, and lost changes.
+
+mod departures;
+mod drift;
+pub(crate) mod instances;
+mod notices;
+pub(crate) mod state;
+
+use std::sync::Arc;
+
+use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::{Job, Name as _, Outcome, StoredOffset as _};
+use highwater_connector::Severity;
+
+use crate::catalog::{Session, history, user_tables};
+use crate::error::{Result, code, lost_position};
+use crate::output::{Table, TableSource, Version};
+use crate::preflight::tables;
+use crate::schema::{Instance, TableName};
+use crate::source::SqlServer;
+use instances::{Continuity, Known, choose, cleaned};
+use notices::Notice;
+pub(crate) use notices::{LOST_CHANGES, Notices};
+use state::{Capture, Cursor, TableState};
+
+/// The kinds of the warnings about the catalog, and about one table's hidden columns.
+const CATALOG: &str = "catalog";
+const HIDDEN_COLUMNS: &str = "hidden columns";
+
+/// The largest difference, in microseconds, between the times that `sys.tables` and
+/// `cdc.ddl_history` have for one statement.
+const DDL_TIME_TOLERANCE: i64 = 1_000_000;
+
+/// The capture instance from which a table is to be read.
+struct Choice {
+    name: TableName,
+    instance: Instance,
+    continuity: Continuity,
+    /// The name under which the stored state has the table, if that is another one.
+    former_name: Option<TableName>,
+}
+
+impl SqlServer {
+    /// Checks that the database has not been restored or replaced since the offset was stored, and
+    /// still has all changes after the offset.
+    pub(crate) async fn check_history(&mut self) -> Result<()> {
+        let is_changed = self.refresh().await?;
+        self.compare_history().await?;
+        self.adopt_tables(is_changed).await?;
+        self.announce().await
+    }
+
+    pub(crate) async fn compare_history(&mut self) -> Result<()> {
+        let Session { connection, database, catalog, .. } = &mut self.session;
+        let Some(oldest) = history::compare(connection, database, &self.context.offset).await?
+        else {
+            return Ok(());
+        };
+        let subject = format!("database {}", database.name);
+        let known: Vec<_> =
+            self.context.state.tables().values().map(|table| table.capture).collect();
+        let is_known = |instance| known.iter().any(|capture| capture.is(instance));
+        if !known.is_empty() && !catalog.instances.iter().any(is_known) {
+            return Err(lost_position(
+                code::OTHER_DATABASE,
+                format!(
+                    "{subject} has other capture instances than before, and no changes between LSN {} \
+                     and {oldest}; it is another database, or CDC was enabled again",
+                    self.context.offset.lsn
+                ),
+            ));
+        }
+        self.choices()?;
+        Err(cleaned(subject, &self.context.offset, oldest))
+    }
+
+    async fn refresh(&mut self) -> Result<bool> {
+        let Session { connection, database, catalog, .. } = &mut self.session;
+        catalog
+            .refresh(connection, &self.settings)
+            .await
+            .map_err(|failure| database.cdc_failure(failure))
+    }
+
+    /// Rereads each capture instance's lowest available LSN, and fails if CDC cleanup has passed
+    /// the offset. Returns true if the tables have changed, so that rows which were read before
+    /// must be read again.
+    pub(crate) async fn follow_catalog(&mut self) -> Result<bool> {
+        let is_changed = self.refresh().await?;
+        if is_changed {
+            self.compare_history().await?;
+        }
+        let has_new_versions = self.adopt_tables(is_changed).await?;
+        self.announce().await.map(|()| has_new_versions)
+    }
+
+    fn known(&self, name: &TableName) -> Known {
+        let last = self.context.jobs.tables().get(name).and_then(|jobs| jobs.last.as_ref());
+        match self.context.state.tables().get(name) {
+            Some(table) => Known::From(table.capture),
+            None if last.and_then(Outcome::stale_reason).is_some() => Known::Interrupted,
+            None => Known::Never,
+        }
+    }
+
+    /// Returns the instance to read for each table.
+    fn choices(&self) -> Result<Vec<(&TableName, &Instance, Continuity)>> {
+        let (mut choices, offset) = (Vec::new(), &self.context.offset);
+        for (name, instances) in self.session.catalog.tables() {
+            match choose(&instances, self.known(name), offset.first_unread()) {
+                Some((instance, Continuity::Cleaned)) if self.streams() => {
+                    return Err(cleaned(name, offset, instance.start));
+                }
+                Some((instance, continuity)) => choices.push((name, instance, continuity)),
+                None => {}
+            }
+        }
+        Ok(choices)
+    }
+
+    pub(crate) fn streams(&self) -> bool {
+        self.settings.source.snapshot.streams()
+    }
+
+    /// Returns true if the task continues although a table's unread changes are gone.
+    pub(crate) fn has_lost_instance(&self) -> Result<bool> {
+        let instances = &self.session.catalog.instances;
+        let exists = |capture: &Capture| instances.iter().any(|instance| capture.is(instance));
+        let is_gone = self.vanished().iter().any(|(_, capture)| !exists(capture));
+        let is_replaced =
+            self.choices()?.iter().any(|(.., continuity)| *continuity == Continuity::Replaced);
+        // A task that stops must leave its generation as it is.
+        let stops = self.settings.source.handling(ChangeHandling::Fail) == ChangeHandling::Fail;
+        Ok(if is_replaced { !stops } else { is_gone })
+    }
+
+    /// Returns true if every row from before the table's last DDL statement is delivered.
+    fn is_past_ddl(&self, instance: &Instance) -> bool {
+        let offset = &self.context.offset;
+        // The capture job may not have reached the statement that the catalog already shows.
+        let seen = instance.last_ddl_time.map(|time| time + DDL_TIME_TOLERANCE);
+        let read_until = offset.anchor.map(|anchor| anchor.time).max(self.barrier.passed);
+        !offset.is_inside_transaction()
+            && instance.last_ddl.is_some_and(|lsn| lsn <= offset.lsn)
+            && seen.max(read_until) >= instance.modified
+    }
+
+    /// Returns the tables that need a new version. `is_changed` says that the catalog has changed.
+    fn due_tables(&self, is_changed: bool) -> Result<Vec<Choice>> {
+        let mut due = Vec::new();
+        for (name, instance, continuity) in self.choices()? {
+            let is_current = self.tables.get(name).is_some_and(|table| {
+                table.instance.id == instance.id
+                    && !(table.has_dropped_columns && self.is_past_ddl(instance))
+            });
+            if is_changed || !is_current {
+                let stored = self.context.state.tables();
+                let is_own = |table: &TableState| table.capture.source == instance.source.id;
+                let former_name = match stored.get(name) {
+                    Some(table) if is_own(table) => None,
+                    _ => stored.iter().find(|(_, table)| is_own(table)).map(|(old, _)| old.clone()),
+                };
+                let (name, instance) = (name.clone(), instance.clone());
+                due.push(Choice { name, instance, continuity, former_name });
+            }
+        }
+        // The positions of their `ddl` records must ascend.
+        due.sort_by_key(|choice| choice.instance.id.cast_unsigned());
+        Ok(due)
+    }
+
+    /// Reconciles the tables with the catalog and the offset. Returns true if any table has
+    /// changed. [`Self::announce`] must follow before any row is written.
+    pub(crate) async fn adopt_tables(&mut self, is_changed: bool) -> Result<bool> {
+        if is_changed && self.settings.source.follows_ids {
+            self.follow_renames();
+        }
+        let due = self.due_tables(is_changed)?;
+        if due.is_empty() && !is_changed {
+            return Ok(false);
+        }
+        let all = user_tables(&mut self.session.connection).await?;
+        let mut departed = self.forget_untracked(&all);
+        for (name, capture) in self.vanished() {
+            departed.extend(self.forget(&name, capture, &all)?.then_some(name));
+        }
+        if self.context.offset.is_first {
+            departed.extend(self.departed_before_start(&all));
+        }
+        // A table that was read before keeps its topic, so that a collision is blamed on the new one.
+        for choice in &due {
+            if self.context.state.tables().contains_key(&choice.name) {
+                self.context.output.topic(&choice.name)?;
+            }
+        }
+        due.iter().try_for_each(|choice| self.adopt(choice))?;
+        for name in &departed {
+            self.depart(name, &all).await?;
+        }
+        let Session { database, catalog, .. } = &self.session;
+        let first = self.context.offset.first_unread();
+        let findings = tables::warnings(&self.settings, database, catalog, &all, first);
+        let warnings = findings.into_iter().filter(|finding| finding.severity != Severity::Note);
+        self.context.warnings.replace(CATALOG, warnings.map(|finding| finding.what));
+        Ok(true)
+    }
+
+    /// Starts to read a table from the chosen instance, and queues the snapshot that this requires.
+    fn adopt(&mut self, choice: &Choice) -> Result<()> {
+        let Choice { name, instance, continuity, .. } = choice;
+        let stored = self.context.state.tables().get(name).cloned();
+        let same = stored.as_ref().map(|table| table.capture).filter(|own| own.is(instance));
+        let is_listing = self.context.offset.state.is_none();
+        let has_old_keys = self.context.output.history.knows(&name.to_string());
+        let position = match continuity {
+            Continuity::New if is_listing && !has_old_keys => self.context.offset.lsn.sortable(),
+            Continuity::Complete if same.is_none() => self.notice_position(Some(instance)),
+            _ => self.notice_position(None),
+        };
+        let gap = match continuity {
+            Continuity::Replaced => self.respond_to_loss(name, instance)?,
+            _ => None,
+        };
+        let Version { table, resolved, revealed, warnings } = self.describe(choice, &position)?;
+        let mut notice = Notice { gap, ..Notice::new(name, position, resolved) };
+        // The tables of a first start are not news.
+        notice.change.take_if(|change| is_listing && change.is_creation());
+        if *continuity == Continuity::New {
+            self.context.jobs.remove(name);
+            self.context.warnings.clear_subject(name);
+            // After an import of the offset, consumers have the rows already.
+            if (self.context.offset.is_first || !is_listing)
+                && self.settings.source.snapshot.reads_data()
+            {
+                let cursor = Cursor { has_old_keys, ..Cursor::default() };
+                self.context.jobs.queue(name, Job { is_first: true, cursor, ..Job::default() });
+            }
+        } else if *continuity != Continuity::Replaced {
+            let counted = same.and_then(|own| own.type_changes);
+            let type_changes = counted.map_or(0, |old| instance.type_changes.saturating_sub(old));
+            let is_per_table = self.settings.source.is_per_table;
+            let drift = drift::drift(notice.change.as_ref(), type_changes, &revealed, is_per_table);
+            drift.reason.into_iter().for_each(|reason| self.respond_to_drift(name, reason));
+            notice.added_columns = drift.added;
+        }
+        if same.is_none() && *continuity != Continuity::New {
+            tracing::info!("{name} is now read from capture instance {}", instance.name);
+        }
+        let since = same.map_or(instance.start, |own| own.since);
+        let capture = Capture { since, ..Capture::of(instance) };
+        let keyless_read = stored.and_then(|table| table.keyless_read);
+        self.context.state.set_table(name, Some(TableState { capture, keyless_read }));
+        if warnings.is_empty() {
+            self.context.warnings.clear(HIDDEN_COLUMNS, name);
+        } else {
+            self.context.warnings.raise(HIDDEN_COLUMNS, name, warnings.join("\n"));
+        }
+        self.notices.waiting.push(notice);
+        self.tables.insert(name.clone(), Arc::new(table));
+        Ok(())
+    }
+
+    fn describe(&mut self, choice: &Choice, position: &str) -> Result<Version> {
+        let Choice { name, instance, former_name, .. } = choice;
+        let source = TableSource {
+            name,
+            instance,
+            layout: self.session.catalog.layout(instance, &self.session.database)?,
+            former_name: former_name.as_ref().map(TableName::plain),
+            is_past_ddl: self.is_past_ddl(instance),
+            topic: self.context.output.topic(name)?,
+        };
+        Table::describe(&self.settings, &mut self.context.output.history, &source, position)
+    }
+}

@@ -1,0 +1,229 @@
+//! Tells consumers about a table's new version, and responds if its values changed without row
+//! events (rule R7).
+//!
+//! A stored description hides its difference from the next start. The snapshot that the difference
+//! requires is therefore stored first, then the `ddl` record is written, and then the description.
+
+use std::sync::Arc;
+
+use highwater_cdc::schema::{CHANGES_REPLACED, Dialect, Key, Resolved, SchemaChange, TableSchema};
+use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::{Job, NoRow, StoredOffset as _, patch_command};
+use highwater_cdc::task::now_us;
+use highwater_cdc::{Op, Origin};
+use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
+
+use super::state::{Cursor, JobId};
+use crate::client::sql;
+use crate::error::{Result, code};
+use crate::output::SourceBlock;
+use crate::schema::{Instance, TableName};
+use crate::source::SqlServer;
+
+/// The kind of the warning that a snapshot replaces lost changes.
+pub(crate) const LOST_CHANGES: &str = "lost changes";
+
+/// The records that a new version of a table still needs.
+#[derive(Debug)]
+pub(super) struct Notice {
+    pub(super) name: TableName,
+    pub(super) version: u32,
+    /// The position of the records. `None` once a transaction has delayed them.
+    pub(super) position: Option<String>,
+    pub(super) description: Option<Arc<TableDescription>>,
+    pub(super) change: Option<SchemaChange>,
+    /// The text of the gap record, if a snapshot replaces changes.
+    pub(super) gap: Option<String>,
+    /// The source names of newly delivered columns, which may have values in existing rows.
+    pub(super) added_columns: Vec<String>,
+}
+
+impl Notice {
+    pub(super) fn new(name: &TableName, position: String, resolved: Resolved) -> Self {
+        Self {
+            name: name.clone(),
+            version: resolved.description.version,
+            position: Some(position),
+            description: resolved.fresh.then_some(resolved.description),
+            change: resolved.change,
+            gap: None,
+            added_columns: Vec::new(),
+        }
+    }
+}
+
+/// The notices that are not yet written.
+#[derive(Debug, Default)]
+pub(crate) struct Notices {
+    pub(super) waiting: Vec<Notice>,
+    /// The position of the newest notice. Streams drop a record whose position is not higher.
+    last_position: String,
+    last_time: i64,
+}
+
+impl Notices {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+}
+
+impl SqlServer {
+    /// Returns a position after the last transaction and all earlier notices. The switch to an
+    /// instance gets the same position after every restart. Other changes have no known place.
+    pub(super) fn notice_position(&mut self, switch: Option<&Instance>) -> String {
+        let (lsn, notices) = (self.context.offset.lsn.sortable(), &mut self.notices);
+        let fixed = switch.map(|instance| format!("{lsn}+{:08x}", instance.id));
+        notices.last_time = now_us().max(notices.last_time + 1);
+        notices.last_position = fixed
+            .filter(|position| *position > notices.last_position)
+            .unwrap_or_else(|| format!("{lsn}~{:016x}", notices.last_time));
+        notices.last_position.clone()
+    }
+
+    /// Writes the waiting notices. Inside a transaction it writes only their descriptions, because
+    /// a record with a later position would make streams drop the transaction's other events.
+    pub(crate) async fn announce(&mut self) -> Result<()> {
+        let mut notices = std::mem::take(&mut self.notices.waiting);
+        for notice in &mut notices {
+            let added = std::mem::take(&mut notice.added_columns);
+            if !added.is_empty() && self.may_have_values(&notice.name, &added).await? {
+                let columns = added.join(", ");
+                let reason = format!("existing rows have values in its new columns {columns}");
+                self.respond_to_drift(&notice.name, reason);
+            }
+        }
+        if !notices.is_empty() && self.context.has_changes() {
+            self.context.checkpoint().await?;
+        }
+        let is_delayed = self.context.offset.is_inside_transaction();
+        for mut notice in notices {
+            if is_delayed {
+                notice.position = None;
+            } else if !self.settings.source.is_per_table {
+                self.write_records(&mut notice)?;
+            }
+            if let Some(description) = notice.description.take() {
+                let version = description.version + self.settings.version_base;
+                let description = TableDescription { version, ..(*description).clone() };
+                self.context.output.description(&description, self.context.position());
+            }
+            self.notices.waiting.extend(is_delayed.then_some(notice));
+        }
+        Ok(())
+    }
+
+    /// Returns false if these columns are certainly NULL in every row of the table.
+    async fn may_have_values(&mut self, name: &TableName, columns: &[String]) -> Result<bool> {
+        let tests = columns.iter().map(|column| format!("{} IS NOT NULL", sql::quoted(column)));
+        let query = sql::any_row(name, Some(&tests.collect::<Vec<_>>().join(" OR ")));
+        let found = self.open_reader().await?.all(query).await;
+        Ok(!found.is_ok_and(|rows| rows.is_empty()))
+    }
+
+    /// Writes a notice's `ddl` and gap records as one transaction of the trail.
+    fn write_records(&mut self, notice: &mut Notice) -> Result<()> {
+        let statement = notice.change.as_ref().map(|change| change.statement(Dialect::SqlServer));
+        let position = notice.position.take().unwrap_or_else(|| self.notice_position(None));
+        let change = notice.change.as_ref();
+        let ddl =
+            statement.as_deref().map(|statement| Op::Ddl { statement, is_inferred: true, change });
+        let gap = notice.gap.as_deref().map(|what| Op::Gap { code: CHANGES_REPLACED, what });
+        let ops: Vec<Op<'_, NoRow>> = ddl.into_iter().chain(gap).collect();
+        let table = self.without_columns(&notice.name, notice.version)?;
+        let (context, count) = (&mut self.context, ops.len() as u64);
+        let time = context.offset.anchor.map(|anchor| self.session.clock.utc(anchor.time));
+        let (source, restart) = (SourceBlock::at(context.offset.lsn), context.position());
+        for (index, op) in (0..).zip(ops) {
+            let origin = Origin {
+                lane: Some(&self.settings.login.database),
+                position: &position,
+                index,
+                count: (index + 1 == count).then_some(count),
+                time_us: time.unwrap_or_else(now_us),
+                ..Origin::default()
+            };
+            context.output.change(&table, op, origin, source, |_| Arc::clone(&restart))?;
+        }
+        context.end_batch();
+        Ok(())
+    }
+
+    /// Returns a version of a table for records that have no rows.
+    pub(crate) fn without_columns(
+        &mut self,
+        name: &TableName,
+        version: u32,
+    ) -> Result<TableSchema> {
+        let names = [self.settings.login.database.as_str(), &name.schema, &name.table];
+        Ok(TableSchema::new(
+            names,
+            self.context.output.topic(name)?,
+            version,
+            Vec::new(),
+            Key::None,
+        ))
+    }
+
+    /// Responds to values that changed without row events. Under `fail` the table becomes stale,
+    /// because that mode stops the task only for lost changes.
+    pub(super) fn respond_to_drift(&mut self, name: &TableName, reason: String) {
+        tracing::warn!(code = code::TABLE_CHANGED, "{name} changed without row events: {reason}");
+        if self.settings.source.handling(ChangeHandling::Warn) == ChangeHandling::Snapshot {
+            self.read_again(name, reason);
+        } else {
+            self.leave_stale(name, reason);
+        }
+    }
+
+    /// Responds to a capture instance that was replaced too late. Returns the text of the gap record
+    /// if a snapshot replaces the lost changes.
+    pub(super) fn respond_to_loss(
+        &mut self,
+        name: &TableName,
+        instance: &Instance,
+    ) -> Result<Option<String>> {
+        let reason = format!(
+            "its capture instance was replaced by {}, which begins at LSN {}",
+            instance.name, instance.start
+        );
+        let what = format!("changes of {name} may be missing: {reason}");
+        match self.settings.source.handling(ChangeHandling::Fail) {
+            ChangeHandling::Fail => {
+                let remedy = format!(
+                    "to read the table again: {}; or, to continue without those changes: {}",
+                    patch_command("table.change.handling.mode=snapshot"),
+                    patch_command("table.change.handling.mode=warn")
+                );
+                Err(ConnectorError::stop(code::TABLE_CHANGED, ErrorKind::Data, what, remedy))
+            }
+            ChangeHandling::Warn => {
+                tracing::warn!("{what}");
+                self.leave_stale(name, reason);
+                Ok(None)
+            }
+            ChangeHandling::Snapshot => {
+                let what = format!("{what}; a snapshot replaces them");
+                self.context.warnings.raise(LOST_CHANGES, name, what.clone());
+                self.read_again(name, reason);
+                Ok(Some(what))
+            }
+        }
+    }
+
+    fn read_again(&mut self, name: &TableName, reason: String) {
+        let condition = self.settings.snapshot_condition(name);
+        // A filtered snapshot leaves the other rows that consumers have as they are.
+        if condition.is_some() && !self.settings.is_signal_table(name) {
+            self.leave_stale(name, reason.clone());
+        }
+        let job =
+            Job { reason: Some(reason), condition, cursor: Cursor::repeat(), ..Job::default() };
+        self.context.jobs.queue(name, job);
+    }
+
+    fn leave_stale(&mut self, name: &TableName, reason: String) {
+        // A snapshot that has begun would clear the mark, so it must read the table from the start.
+        self.context.jobs.change_job(name, |job| job.cursor.id = JobId::default());
+        self.context.jobs.mark_stale(name, reason);
+    }
+}

@@ -1,0 +1,235 @@
+//! The entries of the state topic (rule P9): each table's capture instance and snapshots.
+//! Their JSON is a stored format: fields may only be added.
+
+use std::collections::VecDeque;
+
+use highwater_cdc::source::{
+    self, Ending, EntryId, Header, Job, Jobs, Outcome, State, StateEntry, TableJobs,
+};
+use highwater_cdc::task::journal;
+use highwater_connector::Generation;
+use serde::{Deserialize, Serialize};
+
+use crate::offset::Lsn;
+use crate::schema::{Instance, TableName};
+use crate::settings::hash;
+use crate::source::SqlServer;
+
+/// The capture instance from which a table is read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Capture {
+    pub(crate) source: i32,
+    pub(crate) instance: i32,
+    pub(crate) created: i64,
+    /// The instance's lowest available LSN when it was first seen. Only CDC cleanup raises that
+    /// LSN.
+    pub(crate) since: Lsn,
+    /// The instance's number of type changes at the last check. Release 0.2.0 did not store it.
+    pub(crate) type_changes: Option<u32>,
+}
+
+impl Capture {
+    pub(crate) const fn of(instance: &Instance) -> Self {
+        Self {
+            source: instance.source.id,
+            instance: instance.id,
+            created: instance.created,
+            since: instance.start,
+            type_changes: Some(instance.type_changes),
+        }
+    }
+
+    pub(crate) const fn is(&self, instance: &Instance) -> bool {
+        self.instance == instance.id && self.created == instance.created
+    }
+}
+
+/// The randomly generated id of a snapshot job.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct JobId(u32);
+
+impl Default for JobId {
+    fn default() -> Self {
+        Self(Generation::mint().bits() as u32)
+    }
+}
+
+/// SQL Server's part of a snapshot job. The last key read is in the offset.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Cursor {
+    pub(crate) id: JobId,
+    /// Whether consumers may have rows of the table from before this job.
+    pub(crate) has_old_keys: bool,
+    /// The number of times that a table without a key was already read.
+    pub(crate) attempts: u32,
+    pub(crate) is_begun: bool,
+}
+
+impl Cursor {
+    /// Returns the cursor of a job for a table that consumers already have.
+    pub(crate) fn repeat() -> Self {
+        Self { has_old_keys: true, ..Self::default() }
+    }
+
+    /// Returns the suffix of this job's record positions, by which a restart finds the records in
+    /// the trail.
+    pub(crate) fn tag(&self, order: &str) -> String {
+        format!("{:08x}", self.id.0 ^ hash(order))
+    }
+}
+
+impl source::Cursor for Cursor {
+    fn has_begun(&self) -> bool {
+        self.is_begun
+    }
+
+    fn requested(_condition: Option<&str>) -> Self {
+        Self::repeat()
+    }
+}
+
+/// The last completed snapshot of a table without a key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct KeylessRead {
+    pub(crate) job: Job<Cursor>,
+    /// The server's time when the read ended.
+    pub(crate) until: i64,
+}
+
+/// The state of a table that has a capture instance.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TableState {
+    pub(crate) capture: Capture,
+    pub(crate) keyless_read: Option<KeylessRead>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredOutcome {
+    state: Ending,
+    rows: u64,
+    job: Job<Cursor>,
+    /// The value of [`KeylessRead::until`].
+    read_until: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stale: Option<String>,
+}
+
+/// The state and the snapshots of a table, which share one entry.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoredTable {
+    capture: Option<Capture>,
+    jobs: VecDeque<Job<Cursor>>,
+    last: Option<StoredOutcome>,
+}
+
+/// The new value of an entry. `None` removes it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Entry {
+    Header(Header<()>),
+    Table(TableName, Option<Box<StoredTable>>),
+}
+
+impl journal::Entry for Entry {
+    type Id = EntryId<TableName>;
+
+    fn id(&self) -> (Self::Id, bool) {
+        match self {
+            Self::Header(_) => (EntryId::Header, true),
+            Self::Table(name, table) => (EntryId::Table(name.clone()), table.is_some()),
+        }
+    }
+}
+
+impl StateEntry<SqlServer> for Entry {
+    fn restore(self, state: &mut State<SqlServer>, all_jobs: &mut Jobs<TableName, Cursor>) {
+        let (name, StoredTable { capture, jobs, last }) = match self {
+            Self::Header(header) => return *state.header_mut() = header,
+            Self::Table(name, table) => (name, *table.unwrap_or_default()),
+        };
+        let keyless_read = last
+            .as_ref()
+            .and_then(|last| Some(KeylessRead { until: last.read_until?, job: last.job.clone() }));
+        state.set_table(&name, capture.map(|capture| TableState { capture, keyless_read }));
+        let last = last.map(|StoredOutcome { state, rows, job, stale, .. }| Outcome {
+            state,
+            rows,
+            request: job.request,
+            reason: job.reason,
+            stale,
+        });
+        all_jobs.set(&name, TableJobs { jobs, last });
+    }
+
+    fn current(id: Self::Id, state: &State<SqlServer>, jobs: &Jobs<TableName, Cursor>) -> Self {
+        let (EntryId::Table(name) | EntryId::Snapshots(name)) = id else {
+            return Self::Header(state.header().clone());
+        };
+        let (table, snapshots) = (state.tables().get(&name), jobs.tables().get(&name));
+        let TableJobs { jobs, last } = snapshots.cloned().unwrap_or_default();
+        let read = table.and_then(|table| table.keyless_read.as_ref());
+        let last = last.map(|Outcome { state, rows, request, reason, stale }| {
+            let job =
+                Job { request, reason, ..read.map(|read| read.job.clone()).unwrap_or_default() };
+            StoredOutcome { state, rows, job, read_until: read.map(|read| read.until), stale }
+        });
+        let stored = StoredTable { capture: table.map(|table| table.capture), jobs, last };
+        Self::Table(name, (table.is_some() || snapshots.is_some()).then(|| Box::new(stored)))
+    }
+
+    fn id_of_jobs(table: TableName) -> Self::Id {
+        EntryId::Table(table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::source::{DatabasePlugin as _, StoredOffset as _};
+    use highwater_cdc::task::journal::StoredRecords;
+    use highwater_connector::{OwnRecord, Position as _, SourceOffset};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::offset::{Offset, Partial};
+
+    /// Offsets and state written by version 0.2.0 still load completely. The fixture's state
+    /// records match its `in_snapshot` offset.
+    #[test]
+    fn the_first_stored_form_opens_whole() {
+        let fixture: Value =
+            serde_json::from_str(include_str!("../../tests/fixtures/stored-form-1.json")).unwrap();
+        let [snapshot, transaction, idle] = ["in_snapshot", "in_transaction", "idle"].map(|name| {
+            let stored: SourceOffset = serde_json::from_value(fixture[name].clone()).unwrap();
+            let offset = Offset::parse(&stored).unwrap().unwrap();
+            assert_eq!(offset.offset(), stored);
+            offset
+        });
+        assert_eq!(idle.first_unread().to_string(), "00000027:00000160:0003");
+        assert!(
+            matches!(transaction.partial, Some(Partial::After(key, 2)) if key.command == Some(2))
+        );
+
+        let mut records = StoredRecords::default();
+        for record in fixture["state"].as_array().unwrap() {
+            let [key, value] = [0, 1].map(|at| Some(record[at].to_string().into()));
+            records.add(&OwnRecord { offset: 0, key, value });
+        }
+        let keys = ["database.hostname", "database.user", "database.names", "topic.prefix"];
+        let values = keys.map(|key| (key.to_owned(), "shop".to_owned())).into();
+        let config = SqlServer::definition().parse(&values, &[]).unwrap();
+        let settings = SqlServer::settings(&config).unwrap();
+        let (state, jobs) = State::<SqlServer>::load(&settings.source, records, snapshot.state);
+        assert_eq!(Some(state.mark()), snapshot.state);
+        assert_eq!(state.header().signals["shop.signals"], 0);
+        let keyless = &state.tables()[&TableName::new("dbo", "k")];
+        assert_eq!(keyless.capture.instance, 357_576_312);
+        assert_eq!(keyless.keyless_read.as_ref().unwrap().until, 1_798_348_426_693_841);
+        let (reading, (table, job)) = (snapshot.reading.unwrap(), jobs.waiting().next().unwrap());
+        assert_eq!((table, job.is_first), (&reading.table, true));
+        assert_eq!(reading.frontier, ["x", "2"]);
+        assert!(reading.began.0.ends_with(&job.cursor.tag(&reading.order)));
+    }
+}
