@@ -71,6 +71,8 @@ impl Database for TestDatabase {
             ("column.exclude.list", &column.unwrap_or_default()),
             ("topic.routing", if options.routing == Routing::Trail { "trail" } else { "table" }),
             ("snapshot.mode", if options.snapshot { "initial" } else { "no_data" }),
+            // A write to a new column can precede the check for old values, and cause a second read.
+            ("table.change.handling.mode", "warn"),
             ("incremental.snapshot.chunk.size", "3"),
             ("streaming.fetch.size", "3"),
             ("max.iteration.transactions", "4"),
