@@ -1,8 +1,11 @@
 //! The error codes of this connector, and the errors that several parts share.
 
+use highwater_cdc::source::Dialect;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 pub(crate) use highwater_database::mysql::connection;
 use highwater_database::mysql::reader::Malformed;
+
+use crate::name::check_condition;
 
 /// Stable codes. `highwater explain CODE` describes each.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
@@ -29,6 +32,15 @@ pub mod code {
     pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
 }
 
+/// The constants that the shared life cycle needs.
+pub(crate) const DIALECT: &Dialect = &Dialect {
+    config_code: code::CONFIG,
+    connection_code: code::CONNECTION,
+    offset_code: code::STATE,
+    value_code: code::VALUE,
+    check_condition,
+};
+
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
 /// Returns the commands that run `step` while the connector is stopped.
@@ -41,15 +53,6 @@ pub(crate) fn while_stopped(step: &str) -> String {
 
 pub(crate) fn start_over() -> String {
     start_over_remedy("start over with a new snapshot")
-}
-
-pub(crate) fn patch(setting: &str) -> String {
-    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
-}
-
-pub(crate) fn wrong_config(what: impl Into<String>) -> ConnectorError {
-    let remedy = "fix the configuration and restart the connector";
-    ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy)
 }
 
 /// Returns the error for a part of the binary log that cannot be decoded.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{Position as _, SourceOffset};
 use highwater_database::mysql::Flavor;
 use highwater_database::mysql::reader::{Parsed, Reader, little_endian, lossy};
@@ -15,7 +16,7 @@ use crate::binlog::rows::{Action, Rows};
 use crate::binlog::statement::Query;
 use crate::binlog::table_map::MapHead;
 use crate::binlog::transaction::{Assembler, Step};
-use crate::position::{Gtids, Offset};
+use crate::offset::{Gtids, Offset};
 use crate::schema::{Definition, Kind, Layout};
 
 /// A parser's name, and the function that feeds it arbitrary bytes.
@@ -32,8 +33,11 @@ pub const ENTRIES: &[FuzzEntry] = &[
 /// Fuzzes the binary log decoder with the events of one file. Checksums are recomputed, so that
 /// damaged events pass verification.
 fn binlog(mut bytes: &[u8]) {
-    let flavor =
-        if bytes.windows(7).any(|it| it == b"MariaDB") { Flavor::MariaDb } else { Flavor::MySql };
+    let flavor = if bytes.windows(7).any(|word| word == b"MariaDB") {
+        Flavor::MariaDb
+    } else {
+        Flavor::MySql
+    };
     let (mut reader, mut assembler) =
         (EventReader::new(1 << 16), Assembler::new(Arc::new(|_| true)));
     let names = (0..4_096).map(|id| {
@@ -46,7 +50,7 @@ fn binlog(mut bytes: &[u8]) {
     });
     let (charsets, mut layout) =
         (Charsets { names: names.collect(), tables: HashMap::new() }, None);
-    while let Some(size) = bytes.get(9..13).map(|it| little_endian(it).max(23) as usize)
+    while let Some(size) = bytes.get(9..13).map(|size| little_endian(size).max(23) as usize)
         && let Some(event) = bytes.split_off(..size)
     {
         let checked = &event[..size - 4];
@@ -60,7 +64,7 @@ fn binlog(mut bytes: &[u8]) {
             let Ok(event) = event else { return };
             if let Ok(Step::Ended(transaction)) = assembler.push(event) {
                 for (_, event) in transaction.body.events.iter().flatten() {
-                    let _ = decode(event, &mut layout, (flavor, &charsets));
+                    let _ = decode(event, &mut layout, flavor, &charsets);
                 }
             }
         }
@@ -70,15 +74,16 @@ fn binlog(mut bytes: &[u8]) {
 fn decode(
     event: &Event,
     layout: &mut Option<Layout>,
-    (flavor, charsets): (Flavor, &Charsets),
+    flavor: Flavor,
+    charsets: &Charsets,
 ) -> Parsed<()> {
     if let Some(query) = Query::read(event)? {
         query.effects(&lossy(&query.text), false);
     } else if event.kind == kind::TABLE_MAP {
         let map = MapHead::read(&event.body)?.columns(flavor)?;
-        let storage = map.columns.iter().map(|it| it.storage).collect();
-        *layout =
-            Definition::of_map(&map, None, charsets).map(|it| Layout::new(it, storage, charsets));
+        let storage = map.columns.iter().map(|column| column.storage).collect();
+        *layout = Definition::of_map(&map, None, charsets)
+            .map(|definition| Layout::new(definition, storage, charsets));
     } else if let (Some(action), Some(layout)) = (Action::of(event.kind), layout) {
         let rows = Rows::read(event, action)?;
         let (mut reader, mut images) = (rows.images(), [Vec::new(), Vec::new()]);
@@ -86,7 +91,7 @@ fn decode(
             rows.next(&layout.storage, &mut reader, &mut images)?;
             images
                 .iter()
-                .flat_map(|it| it.iter().enumerate())
+                .flat_map(|image| image.iter().enumerate())
                 .for_each(|(at, field)| drop(layout.owned(at, field)));
         }
     }
@@ -112,9 +117,9 @@ fn statement(bytes: &[u8]) {
 fn offset(bytes: &[u8]) {
     let _ = Gtids::decode(bytes);
     if let Ok(Ok(offset)) =
-        serde_json::from_slice::<SourceOffset>(bytes).map(|it| Offset::read(&it))
+        serde_json::from_slice::<SourceOffset>(bytes).map(|stored| Offset::read(&stored))
     {
         offset.explain();
-        assert_eq!(Offset::read(&offset.offset()).map(|it| it.offset()), Ok(offset.offset()));
+        assert_eq!(Offset::read(&offset.offset()).map(|read| read.offset()), Ok(offset.offset()));
     }
 }

@@ -3,14 +3,20 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`: the configuration, under Debezium's names.
-//! - `catalog`: the dump of the log, and the dictionary.
-//! - `position`: GTIDs, the stored offset, and whether a server can continue from it.
 //! - `preflight`: the checks before a start, for the doctor, and of a moved offset.
-//! - `binlog`: events, transactions, statements and values.
+//! - `client`: connections, and the dump of the binary log.
+//! - `catalog`: the dictionary and the server's state.
 //! - `schema`: table definitions, and rows in the terms of `highwater_cdc`.
-//! - `snapshot`: the query of a chunk, and its merging with concurrent changes.
-//! - `delivery`: the records, and the stored state of the tables.
-//! - `engine`: the loop that joins all this.
+//! - `offset`: GTIDs, the stored offset, and whether a server can continue from it.
+//! - `startup`: the opening of the source, and the recovery of an interrupted snapshot.
+//! - `binlog`: the decoder of events, transactions, statements and values.
+//! - `changes`: the delivery of committed transactions.
+//! - `snapshot`: the reading of tables between transactions.
+//! - `tracking`: the definitions and identities of tables, and the response to DDL.
+//! - `output`: table descriptions, and the positions of records.
+//! - `monitor`: the checks that run in the background.
+//!
+//! `connector` and `source` join them to the shared life cycle in `highwater_cdc::source`.
 //!
 //! ```
 //! use highwater_connector::SourceConnector as _;
@@ -24,19 +30,23 @@
 
 mod binlog;
 mod catalog;
+mod changes;
+mod client;
 mod connector;
-mod delivery;
-mod engine;
 mod error;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+mod monitor;
 mod name;
-mod position;
+mod offset;
+mod output;
 mod preflight;
 mod schema;
 mod settings;
 mod snapshot;
-mod task;
+mod source;
+mod startup;
+mod tracking;
 
 pub use connector::MySqlConnector;
 pub use error::code;

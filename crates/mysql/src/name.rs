@@ -1,13 +1,15 @@
-//! Table names, and the quoting that keeps names and values text in SQL.
+//! Table names, and the check of SQL conditions.
 
 use std::fmt;
 
+use highwater_cdc::source::{Name, QualifiedName};
 use highwater_connector::qualified_name;
+use highwater_database::Engine;
 use serde::{Deserialize, Serialize};
 
 /// A table and its database. It is displayed as in table descriptions and streams.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub(crate) struct TableName {
+pub struct TableName {
     pub(crate) database: String,
     pub(crate) table: String,
 }
@@ -15,18 +17,6 @@ pub(crate) struct TableName {
 impl TableName {
     pub(crate) fn new(database: &str, table: &str) -> Self {
         Self { database: database.to_owned(), table: table.to_owned() }
-    }
-
-    /// Parses a table name from its `Display` form.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let unquoted = |part: &str| match part.strip_prefix('"').and_then(|it| it.strip_suffix('"'))
-        {
-            Some(inner) => inner.replace("\"\"", "\""),
-            None => part.to_owned(),
-        };
-        let split =
-            |(at, _)| Self { database: unquoted(&text[..at]), table: unquoted(&text[at + 1..]) };
-        text.match_indices('.').map(split).find(|name| name.to_string() == text)
     }
 
     /// Returns the name in lower case if the server compares names that way.
@@ -39,13 +29,8 @@ impl TableName {
         }
     }
 
-    /// Returns `database.table` without quotes, which is what patterns match.
-    pub(crate) fn plain(&self) -> String {
-        format!("{}.{}", self.database, self.table)
-    }
-
     pub(crate) fn sql(&self) -> String {
-        format!("{}.{}", quoted(&self.database), quoted(&self.table))
+        format!("{}.{}", Engine::MySql.quoted(&self.database), Engine::MySql.quoted(&self.table))
     }
 }
 
@@ -55,13 +40,14 @@ impl fmt::Display for TableName {
     }
 }
 
-pub(crate) fn quoted(identifier: &str) -> String {
-    format!("`{}`", identifier.replace('`', "``"))
-}
+impl Name for TableName {
+    fn parse(text: &str) -> Option<Self> {
+        QualifiedName::parse(text).map(|name| Self { database: name.schema, table: name.table })
+    }
 
-/// Returns a string literal for a session without `NO_BACKSLASH_ESCAPES`.
-pub(crate) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\\', r"\\").replace('\'', "''").replace('\0', r"\0"))
+    fn plain(&self) -> String {
+        format!("{}.{}", self.database, self.table)
+    }
 }
 
 /// Checks that a user's SQL condition stays inside its parentheses under MySQL's quoting.

@@ -27,6 +27,12 @@ class Folders(unittest.TestCase):
             )
             self.assertEqual(self.findings(sources), ["crate x: the folders a, b import each other"], back)
 
+    def test_imports_are_not_followed_through_a_source_file(self):
+        owner = "use crate::a::T; use crate::b::T;"
+        files = {"a__mod": "//! a\nuse crate::b::T;", "b__mod": "//! b\nuse crate::source::Context;"}
+        self.assertEqual(self.findings(crate(source=owner, **files)), [])
+        self.assertEqual(len(self.findings(crate(source__mod=f"//! source\n{owner}", **files))), 1)
+
     def test_a_large_folder_and_a_missing_comment_are_found(self):
         files = {f"a__f{n}": "" for n in range(folders.MOST_FILES)}
         self.assertEqual(len(self.findings(crate(**files))), 0)

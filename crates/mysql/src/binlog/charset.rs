@@ -76,14 +76,15 @@ impl Charset {
                 let (units, rest) = bytes.as_chunks();
                 let mut letters = char::decode_utf16(units.iter().copied().map(unit));
                 letters
-                    .try_for_each(|it| it.ok().map(|it| scratch.push(it)))
+                    .try_for_each(|decoded| decoded.ok().map(|letter| scratch.push(letter)))
                     .filter(|()| rest.is_empty())
             }
             Self::Utf32 => {
                 let (units, rest) = bytes.as_chunks();
-                let mut letters = units.iter().map(|it| char::from_u32(u32::from_be_bytes(*it)));
+                let mut letters =
+                    units.iter().map(|unit| char::from_u32(u32::from_be_bytes(*unit)));
                 letters
-                    .try_for_each(|it| it.map(|it| scratch.push(it)))
+                    .try_for_each(|decoded| decoded.map(|letter| scratch.push(letter)))
                     .filter(|()| rest.is_empty())
             }
             Self::Gb18030 => encoding_rs::GB18030

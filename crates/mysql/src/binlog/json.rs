@@ -35,7 +35,8 @@ impl<'a> Node<'a> {
 
     fn open(&mut self) -> Parsed<()> {
         if let Self::Stored(kind @ 0..=3, data) = *self {
-            let members = members(kind, data)?.map(|it| it.map(|(key, node)| (key.into(), node)));
+            let members =
+                members(kind, data)?.map(|read| read.map(|(key, node)| (key.into(), node)));
             *self = Self::Opened(kind < 2, members.collect::<Parsed<_>>()?);
         }
         Ok(())
@@ -88,9 +89,8 @@ impl Writer<'_> {
             self.node(node, depth + 1)
         };
         match node {
-            Node::Stored(kind, data) => {
-                members(*kind, data)?.try_for_each(|it| it.and_then(|it| member(it.0, &it.1)))?
-            }
+            Node::Stored(kind, data) => members(*kind, data)?
+                .try_for_each(|read| read.and_then(|(key, node)| member(key, &node)))?,
             Node::Opened(_, members) => {
                 members.iter().try_for_each(|(key, node)| member(key, node))?
             }
@@ -190,7 +190,8 @@ pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
     let (mut root, mut reader, mut text) = (Node::of(document), Reader(edits), String::new());
     while !reader.is_empty() {
         let operation = reader.byte()?;
-        let path = str::from_utf8(reader.packed_bytes()?).ok().and_then(|it| it.strip_prefix('$'));
+        let path =
+            str::from_utf8(reader.packed_bytes()?).ok().and_then(|path| path.strip_prefix('$'));
         let new = if operation == REMOVE { None } else { Some(Node::of(reader.packed_bytes()?)) };
         edit(&mut root, path.ok_or(NO_PLACE)?, (operation == 1, new), 0)?;
     }
@@ -209,7 +210,7 @@ fn edit<'a>(
     }
     node.open()?;
     let (key, place, rest) =
-        match (&*node, path.strip_prefix('[').and_then(|it| it.split_once(']'))) {
+        match (&*node, path.strip_prefix('[').and_then(|rest| rest.split_once(']'))) {
             (Node::Opened(false, items), Some((index, rest))) => {
                 let index = array_index(index, items.len()).ok_or(NO_PLACE)?;
                 let is_new = index >= items.len() || inserts && rest.is_empty();

@@ -1,4 +1,4 @@
-//! Decodes the binary log. No I/O. Uses `position`.
+//! Decodes the binary log. No I/O. Uses `offset`.
 //!
 //! `event` turns packets into verified events, and `transaction` groups them. `statement` finds the
 //! tables that SQL text affects. `table_map` and `rows` split row events, and `value`, `json` and

@@ -111,9 +111,10 @@ impl<'a> Rows<'a> {
             image(storage, self.present[0], reader, before)?;
         }
         if self.action != Action::Delete {
-            let is_json = |it: &Storage| matches!(it, Storage::Json { .. });
+            let is_json = |column: &Storage| matches!(column, Storage::Json { .. });
             let partial = match self.is_partial && reader.packed()? & 1 == 1 {
-                true => reader.take(storage.iter().filter(|it| is_json(it)).count().div_ceil(8))?,
+                true => reader
+                    .take(storage.iter().filter(|column| is_json(column)).count().div_ceil(8))?,
                 false => &[],
             };
             image(storage, self.present[1], reader, after)?;

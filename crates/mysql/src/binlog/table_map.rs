@@ -58,7 +58,7 @@ impl Storage {
     fn read(code: u8, meta: &mut Reader<'_>) -> Parsed<Self> {
         let mut up_to = |most: u8| {
             Some(meta.byte()?)
-                .filter(|it| *it <= most)
+                .filter(|size| *size <= most)
                 .ok_or(Malformed("a column has an invalid size"))
         };
         Ok(match code {
@@ -200,7 +200,7 @@ impl TableMap {
             _ => true,
         };
         let mut columns: Vec<_> =
-            self.columns.iter_mut().filter(|it| applies(it.storage)).collect();
+            self.columns.iter_mut().filter(|column| applies(column.storage)).collect();
         let missing = Malformed("its metadata names a column that does not exist");
         match field {
             2 | 10 => {
@@ -215,7 +215,7 @@ impl TableMap {
                 while !data.is_empty() {
                     self.key.push(
                         Some(data.packed()? as usize)
-                            .filter(|it| *it < columns.len())
+                            .filter(|index| *index < columns.len())
                             .ok_or(missing)?,
                     );
                     if field == 9 {

@@ -16,7 +16,7 @@ use super::rows::{Action, table_id};
 use super::statement::{Control, Query};
 use super::table_map::MapHead;
 use crate::name::TableName;
-use crate::position::{Gtid, Gtids, Location};
+use crate::offset::{Gtid, Gtids, Location};
 
 /// The most bytes of one transaction that are kept in memory.
 const MAX_KEPT: usize = 4 << 20;
@@ -64,12 +64,12 @@ impl Body {
 
     pub(crate) fn is_undone(&self, number: u64) -> bool {
         self.undone
-            .get(self.undone.partition_point(|it| it.end <= number))
-            .is_some_and(|it| it.contains(&number))
+            .get(self.undone.partition_point(|range| range.end <= number))
+            .is_some_and(|range| range.contains(&number))
     }
 
     fn undo(&mut self, from: u64) {
-        self.undone.truncate(self.undone.partition_point(|it| it.start < from));
+        self.undone.truncate(self.undone.partition_point(|range| range.start < from));
         self.undone.push(from..self.count);
     }
 
@@ -177,7 +177,7 @@ impl Assembler {
             kind::FORMAT => (self.file_created, self.open) = (Some(event.time), None),
             kind::PREVIOUS_GTIDS => return Ok(Step::Between(Some(Gtids::decode(&event.body)?))),
             kind::GTID_LIST if event.time != 0 => {
-                return gtid_list(reader).map(|it| Step::Between(Some(it)));
+                return gtid_list(reader).map(|gtids| Step::Between(Some(gtids)));
             }
             kind::GTID | kind::ANONYMOUS_GTID | kind::TAGGED_GTID | kind::MARIADB_GTID => {
                 let mut open = self.begin(&event);
@@ -214,7 +214,8 @@ impl Assembler {
         let body = &mut open.transaction.body;
         body.count += 1;
         let query = Query::read(&event)?;
-        open.transaction.thread = query.as_ref().map(|it| it.thread).or(open.transaction.thread);
+        open.transaction.thread =
+            query.as_ref().map(|query| query.thread).or(open.transaction.thread);
         let mut ending = None;
         match query.and_then(|query| query.control()) {
             Some(Control::Begin) => open.is_explicit = true,
@@ -308,7 +309,7 @@ fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<
         match number(&mut reader)? {
             1 => uuid
                 .iter_mut()
-                .try_for_each(|byte| number(&mut reader).map(|it| *byte = it as u8))?,
+                .try_for_each(|byte| number(&mut reader).map(|value| *byte = value as u8))?,
             2 => sequence = number(&mut reader)? >> 1,
             3 => {
                 let length = number(&mut reader)? as usize;

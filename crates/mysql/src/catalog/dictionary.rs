@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
 
 use crate::binlog::charset::{Charset, Charsets, CodeTable};
+use crate::binlog::statement::names_in;
 use crate::error::Result;
-use crate::name::{TableName, literal, quoted};
+use crate::name::TableName;
 use crate::schema::{Column, Definition, Kind, ROW_HASH};
 
 /// The result of a dictionary lookup.
@@ -48,12 +50,22 @@ pub(crate) async fn definition(
         Err(error) if error.is_denied() => return Ok(DictionaryLookup::Denied),
         probe => probe?,
     };
+    listed_definition(session, name).await
+}
+
+/// Reads a definition without waiting for locks on the table. The result may lag behind the binary
+/// log, and lacks the columns that the user may not read.
+pub(crate) async fn listed_definition(
+    session: &mut Connection,
+    name: &TableName,
+) -> Result<DictionaryLookup> {
     let is_mariadb = session.flavor == Flavor::MariaDb;
     if !is_mariadb {
         session.optional("SET show_gipk_in_create_table_and_information_schema = ON").await?;
     }
     let of = |view: &str| {
-        let (database, table) = (literal(&name.database), literal(&name.table));
+        let (database, table) =
+            (Engine::MySql.literal(&name.database), Engine::MySql.literal(&name.table));
         format!(
             "information_schema.{view} WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
         )
@@ -88,6 +100,7 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
             charset: charset_name(row.text(3)).trim_start_matches("binary").to_owned(),
             is_nullable: row.text(4) == "YES",
             is_auto_increment: row.text(6).contains("auto_increment"),
+            inputs: names_in(row.text(8)),
             ..Column::new(row.text(0), Kind::parse(row.text(1), row.text(2).parse().ok()))
         };
         if let Some(Some(default)) = row.0.get(5) {
@@ -118,11 +131,11 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
         |row: &&Row| row.text(7) == "PRI" && Some(row.text(0)) != definition.row_end.as_deref();
     let marked: Vec<&str> = rows.iter().filter(is_key).map(|row| row.text(0)).collect();
     let is_marked = |parts: &[&Row]| {
-        parts.len() == marked.len() && parts.iter().all(|it| marked.contains(&it.text(1)))
+        parts.len() == marked.len() && parts.iter().all(|part| marked.contains(&part.text(1)))
     };
     let key = indexes
         .iter()
-        .filter(|it| is_marked(it.1))
+        .filter(|(_, parts)| is_marked(parts))
         .min_by_key(|(name, _)| (**name != "PRIMARY", **name));
     let key = key.map(|(_, parts)| &parts[..]).unwrap_or_default();
     definition.has_prefix_key =
@@ -168,7 +181,7 @@ pub(crate) async fn load_charsets(
 async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
     let sql = format!(
         "SELECT MAXLEN FROM information_schema.CHARACTER_SETS WHERE CHARACTER_SET_NAME = {}",
-        literal(name)
+        Engine::MySql.literal(name)
     );
     let size: usize = session.row(&sql).await?.number(0);
     let bytes =
@@ -183,7 +196,7 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
     for codes in [bytes.clone(), pairs(0), pairs(0x8F_0000)].iter().take(size) {
         let sql = format!(
             "SELECT n, CONVERT(CHAR(n USING {}) USING utf8mb4) FROM ({codes}) codes",
-            quoted(name)
+            Engine::MySql.quoted(name)
         );
         for row in session.query(&sql).await? {
             let (code, mut letters) = (row.number::<u32>(0), row.text(1).chars());
@@ -194,7 +207,7 @@ async fn code_table(session: &mut Connection, name: &str) -> Result<CodeTable> {
                     && size > 1
             };
             if let (Some(letter), None) =
-                (letters.next().filter(|it| !is_lead(*it)), letters.next())
+                (letters.next().filter(|letter| !is_lead(*letter)), letters.next())
             {
                 table.insert(code, letter);
             }

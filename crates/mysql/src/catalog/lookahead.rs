@@ -9,20 +9,41 @@ use std::time::{Duration, Instant};
 use highwater_database::mysql::Connection;
 
 use super::dictionary::{DictionaryLookup, definition, load_charsets};
-use super::{Source, log_end};
+use super::log_end;
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
-use crate::binlog::statement::{Effect, Query};
+use crate::binlog::statement::{Alteration, Effect, Query};
+use crate::client::Endpoint;
 use crate::error::{Result, unreadable};
 use crate::name::TableName;
-use crate::position::{Location, Start};
+use crate::offset::{Location, Start};
 
 /// Scan duration after which the server may be about to close the idle session.
 const LONG_SCAN: Duration = Duration::from_secs(30);
 
-/// A table's name at the end of the log, and the columns added by then. `None` if its columns
-/// changed in any other way.
-type Successor = Option<(TableName, Vec<String>)>;
+/// A table at the end of the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Successor {
+    name: TableName,
+    alterations: Vec<Alteration>,
+}
+
+/// The dictionary's entry for a table, and the statements that have changed the table since an
+/// earlier point of the log.
+#[derive(Debug)]
+pub(crate) struct Outlook {
+    pub(crate) current: DictionaryLookup,
+    pub(crate) later: Vec<Alteration>,
+}
+
+/// The effect of a statement that the stream has yet to reach.
+struct Pending {
+    /// The end of the statement's transaction.
+    end: Location,
+    /// The place among the effects on all tables.
+    number: usize,
+    effect: Effect,
+}
 
 /// The statements between the stream's position and the end of the log, and the character sets
 /// needed to decode them.
@@ -31,9 +52,7 @@ pub(crate) struct Lookahead {
     pub(crate) charsets: Charsets,
     /// The location up to which statements have been scanned. `None` before the first scan.
     scanned: Option<Location>,
-    /// The effects on each table name, each with the end location of its transaction and a global
-    /// sequence number.
-    effects: HashMap<TableName, Vec<(Location, usize, Effect)>>,
+    effects: HashMap<TableName, Vec<Pending>>,
     count: usize,
 }
 
@@ -41,8 +60,9 @@ impl Lookahead {
     /// Returns the text and the effects of a query event, or `None` for another event.
     pub(crate) async fn statement(
         &mut self,
-        source: &Source,
-        (event, at): (&Event, &Location),
+        endpoint: &Endpoint,
+        event: &Event,
+        at: &Location,
     ) -> Result<Option<(String, Vec<(TableName, Effect)>)>> {
         let Some(query) = Query::read(event).map_err(|why| unreadable(at, why))? else {
             return Ok(None);
@@ -54,23 +74,27 @@ impl Lookahead {
             .unwrap_or_default()
             .to_owned();
         if self.charsets.get(&charset).is_none() {
-            load_charsets(&mut source.connect().await?, &mut self.charsets, vec![charset.clone()])
-                .await?;
+            load_charsets(
+                &mut endpoint.connect().await?,
+                &mut self.charsets,
+                vec![charset.clone()],
+            )
+            .await?;
         }
         let decoded = || self.charsets.get(&charset).unwrap_or_default().lossy(&query.text);
         let text = query.generated_text().map_or_else(decoded, str::to_owned);
-        let effects = query.effects(&text, source.folds_case);
+        let effects = query.effects(&text, endpoint.folds_case);
         Ok(Some((text, effects)))
     }
 
-    /// Returns the definition that table `name` had at `start`, or `None` if later statements make
-    /// it impossible to determine.
-    pub(crate) async fn definition_at(
+    /// Looks up the table that had this name at `start`. Returns `None` if it has been dropped.
+    pub(crate) async fn outlook(
         &mut self,
-        (source, session): (&Source, &mut Connection),
+        endpoint: &Endpoint,
+        session: &mut Connection,
         name: &TableName,
         start: &Start,
-    ) -> Result<Option<DictionaryLookup>> {
+    ) -> Result<Option<Outlook>> {
         let from = match start {
             Start::File(location, _) => location.clone(),
             Start::After(_) => Location::default(),
@@ -80,16 +104,16 @@ impl Lookahead {
         }
         let mut successor = self.successor(name, &from);
         // Repeated until no statement slips in between the dictionary and the end of the log.
-        while let Some((current, added)) = successor.clone() {
-            let found = definition(session, &current).await?;
+        while let Some(expected) = successor {
+            let current = definition(session, &expected.name).await?;
             let began = Instant::now();
-            self.scan(source, start, log_end(session).await?).await?;
+            self.scan(endpoint, start, log_end(session).await?).await?;
             if began.elapsed() > LONG_SCAN {
-                *session = source.reader().await?;
+                *session = endpoint.reader().await?;
             }
-            if std::mem::replace(&mut successor, self.successor(name, &from)) == successor {
-                let DictionaryLookup::Table(now) = found else { return Ok(Some(found)) };
-                return Ok(now.without(&added).map(DictionaryLookup::Table));
+            successor = self.successor(name, &from);
+            if successor.as_ref() == Some(&expected) {
+                return Ok(Some(Outlook { current, later: expected.alterations }));
             }
         }
         Ok(None)
@@ -97,20 +121,24 @@ impl Lookahead {
 
     /// Returns true if a statement that was scanned may have created the table.
     pub(crate) fn may_be_created(&self, name: &TableName) -> bool {
-        self.effects.get(name).into_iter().flatten().any(|it| matches!(it.2, Effect::Create { .. }))
+        let mut effects = self.effects.get(name).into_iter().flatten();
+        effects.any(|pending| matches!(pending.effect, Effect::Create { .. }))
     }
 
-    async fn scan(&mut self, source: &Source, start: &Start, end: Location) -> Result<()> {
-        let start = self.scanned.clone().map_or_else(|| start.clone(), |it| Start::File(it, None));
+    async fn scan(&mut self, endpoint: &Endpoint, start: &Start, end: Location) -> Result<()> {
+        let start = self
+            .scanned
+            .clone()
+            .map_or_else(|| start.clone(), |scanned| Start::File(scanned, None));
         if matches!(&start, Start::File(from, _) if *from >= end) {
             return Ok(());
         }
-        let mut dump = source.scan(&start).await?;
+        let mut dump = endpoint.scan(&start).await?;
         while let Some(transaction) = dump.next_transaction().await? {
             for (_, event) in transaction.body.events.iter().flatten() {
-                let effects =
-                    self.statement(source, (event, &transaction.end)).await?.unwrap_or_default().1;
-                for (name, effect) in effects.into_iter().filter(|it| concerns_columns(&it.1)) {
+                let statement = self.statement(endpoint, event, &transaction.end).await?;
+                let (_, effects) = statement.unwrap_or_default();
+                for (name, effect) in effects.into_iter().filter(|(_, of)| concerns_columns(of)) {
                     // Another table takes the new name.
                     let taken = if let Effect::RenameTo(to) = &effect {
                         Some((to.clone(), Effect::Drop))
@@ -119,11 +147,8 @@ impl Lookahead {
                     };
                     for (name, effect) in taken.into_iter().chain([(name, effect)]) {
                         self.count += 1;
-                        self.effects.entry(name).or_default().push((
-                            transaction.end.clone(),
-                            self.count,
-                            effect,
-                        ));
+                        let (end, number) = (transaction.end.clone(), self.count);
+                        self.effects.entry(name).or_default().push(Pending { end, number, effect });
                     }
                 }
             }
@@ -134,38 +159,32 @@ impl Lookahead {
         Ok(())
     }
 
-    fn successor(&self, name: &TableName, from: &Location) -> Successor {
-        let (mut name, mut added, mut last) = (name.clone(), Vec::new(), 0);
+    fn successor(&self, name: &TableName, from: &Location) -> Option<Successor> {
+        let (mut table, mut last) = (Successor { name: name.clone(), alterations: Vec::new() }, 0);
         loop {
-            let database = TableName::new(&name.database, "");
-            let next = [&name, &database]
+            let is_past = |pending: &Pending| pending.end <= *from || pending.number <= last;
+            let next = [&table.name, &TableName::new(&table.name.database, "")]
                 .into_iter()
-                .filter_map(|it| self.effects.get(it))
-                .filter_map(|it| {
-                    it.get(it.partition_point(|(end, number, _)| end <= from || *number <= last))
-                })
-                .min_by_key(|it| it.1);
-            let Some((_, number, effect)) = next else { return Some((name, added)) };
-            last = *number;
-            match effect {
-                Effect::Alter(columns) => added.extend(columns.clone()?),
-                Effect::RenameTo(to) => name = to.clone(),
-                Effect::Create { may_exist: true } => {}
+                .filter_map(|name| self.effects.get(name))
+                .filter_map(|effects| effects.get(effects.partition_point(is_past)))
+                .min_by_key(|pending| pending.number);
+            let Some(next) = next else { return Some(table) };
+            last = next.number;
+            match &next.effect {
+                Effect::Alter(alteration) => table.alterations.push(alteration.clone()),
+                Effect::RenameTo(to) => table.name = to.clone(),
+                Effect::Create { may_exist: true, .. } => {}
                 _ => return None,
             }
         }
     }
 }
 
-/// Returns true if the effect can change which columns a name has. `Retype` comes with an `Alter`.
-fn concerns_columns(effect: &Effect) -> bool {
+/// Returns true if the effect can change the columns or the key that a name has.
+const fn concerns_columns(effect: &Effect) -> bool {
     match effect {
-        Effect::Alter(Some(added)) => !added.is_empty(),
-        Effect::Retype { .. }
-        | Effect::Truncate
-        | Effect::ReplaceRows
-        | Effect::Write
-        | Effect::Call => false,
+        Effect::Alter(alteration) => !alteration.is_empty() || alteration.changes_unique_keys,
+        Effect::Truncate | Effect::ReplaceRows | Effect::Write | Effect::Call => false,
         _ => true,
     }
 }

@@ -1,14 +1,14 @@
-//! Asks the server about its binary log and its tables, and reads the log. Uses `client`, `binlog`,
-//! `schema` and `position`.
+//! Asks the server about its binary log and its tables. Uses `client`, `binlog`, `schema` and `offset`.
 
 mod dictionary;
-mod dump;
 mod lookahead;
 mod server;
+mod session;
 
-pub(crate) use dictionary::{DictionaryLookup, definition, load_charsets, tables};
-pub(crate) use dump::{Dump, Source};
-pub(crate) use lookahead::Lookahead;
+pub(crate) use dictionary::{DictionaryLookup, definition, listed_definition, tables};
+use lookahead::Lookahead;
+pub(crate) use lookahead::Outlook;
 pub(crate) use server::{
     Variables, is_visible, log_end, log_status, server_log, snapshot_location,
 };
+pub(crate) use session::Catalog;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
 
 use crate::error::{Result, connection};
-use crate::position::resume::{ModeHistory, ServerLog};
-use crate::position::{Gtids, Location};
+use crate::offset::resume::{ModeHistory, ServerLog};
+use crate::offset::{Gtids, Location};
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'binlog%' OR Variable_name IN ('aurora_version', \
     'basedir', 'expire_logs_days', 'gtid_mode', 'innodb_native_foreign_keys', 'log_bin', 'log_replica_updates', \
@@ -113,7 +113,8 @@ pub(crate) async fn snapshot_location(session: &mut Connection) -> Result<Locati
 /// `location`.
 pub(crate) async fn is_visible(
     session: &mut Connection,
-    (location, seen): (&Location, &Gtids),
+    location: &Location,
+    seen: &Gtids,
     later: u64,
 ) -> Result<bool> {
     if session.flavor == Flavor::MariaDb {

@@ -1,5 +1,5 @@
 //! Checks the server, the grants and the tables before a start and for the doctor, and checks an
-//! operator's change to the offset. Changes nothing in the database. Uses `catalog` and `delivery`.
+//! operator's change to the offset. Changes nothing in the database. Uses `catalog` and `output`.
 
 pub(crate) mod move_plan;
 mod offset_edit;
@@ -11,23 +11,41 @@ use std::sync::Arc;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity, SourceOffset,
 };
+use highwater_database::Engine;
 use highwater_database::mysql::Connection;
 
-use crate::catalog::{Source, Variables, log_status, server_log};
-use crate::error::{Result, code, start_over, wrong_config};
-use crate::name::{TableName, literal};
-use crate::position::{Offset, is_debeziums};
-use crate::settings::{Settings, SnapshotMode};
+use crate::catalog::{Variables, log_status, server_log};
+use crate::client::Endpoint;
+use crate::error::{DIALECT, Result, code, start_over};
+use crate::name::TableName;
+use crate::offset::{Location, Offset, Start, is_debeziums};
+use crate::settings::Settings;
 pub(crate) use offset_edit::check_offset_change;
+
+/// The occasion of the checks, which decides how strict they are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Occasion {
+    /// Every table must be readable, and a selection that captures nothing is an error.
+    FirstStart,
+    Restart,
+    /// Only the warnings are wanted, because the running task meets any error itself.
+    Running,
+}
 
 /// The result of the checks.
 pub(crate) struct Report {
     pub(crate) variables: Variables,
     errors: Vec<ConnectorError>,
-    pub(crate) findings: Vec<Finding>,
+    findings: Vec<Finding>,
 }
 
 impl Report {
+    /// Returns the sentences for the task's status.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
+        warnings.map(|finding| format!("{}: {}", finding.code, finding.what)).collect()
+    }
+
     /// Fails if a check found an error. The returned error combines all problems that prevent a
     /// start.
     pub(crate) fn check(&self) -> Result<()> {
@@ -35,12 +53,12 @@ impl Report {
         let joined = |part: fn(&ConnectorError) -> &str| {
             self.errors.iter().map(part).collect::<Vec<_>>().join("; ")
         };
-        let sql: Vec<&str> = self.errors.iter().filter_map(|it| it.sql.as_deref()).collect();
+        let sql: Vec<&str> = self.errors.iter().filter_map(|error| error.sql.as_deref()).collect();
         Err(ConnectorError {
-            what: joined(|it| &it.what),
+            what: joined(|error| &error.what),
             remedy: format!(
                 "{}; highwater connector restart {CONNECTOR_NAME}",
-                joined(|it| &it.remedy)
+                joined(|error| &error.remedy)
             ),
             sql: (!sql.is_empty()).then(|| sql.join("\n").into()),
             ..first.clone()
@@ -48,12 +66,11 @@ impl Report {
     }
 }
 
-/// Checks the server and the grants. With `is_first`, every table is checked, and a selection that
-/// captures nothing is an error.
+/// Checks the server, the grants and the tables.
 pub(crate) async fn inspect(
     settings: &Arc<Settings>,
     session: &mut Connection,
-    is_first: bool,
+    occasion: Occasion,
 ) -> Result<Report> {
     let variables = Variables::read(session).await?;
     let mut report = Report { variables, errors: Vec::new(), findings: Vec::new() };
@@ -62,10 +79,12 @@ pub(crate) async fn inspect(
         status => Some(status?),
     };
     let mut missing = Vec::from_iter(status.is_none().then_some("REPLICATION CLIENT"));
-    let source = source(settings, session, &report.variables);
+    let endpoint = Endpoint::new(settings, session, report.variables.folds_case());
     // A dump is the only test that covers roles and both kinds of server.
-    let nowhere = crate::position::Start::File(crate::position::Location::new("none.0", 4), None);
-    if source.scan(&nowhere).await.is_err_and(|error| error.code == code::PRIVILEGE) {
+    let nowhere = Start::File(Location::new("none.0", 4), None);
+    if occasion != Occasion::Running
+        && endpoint.scan(&nowhere).await.is_err_and(|error| error.code == code::PRIVILEGE)
+    {
         missing.push("REPLICATION SLAVE");
     }
     if !missing.is_empty() {
@@ -75,17 +94,8 @@ pub(crate) async fn inspect(
     }
     let facts = server_settings::Facts::read(session, &report.variables).await?;
     server_settings::check(&facts, settings.server_id, &mut report);
-    tables::check(&source, session, (is_first, status.unwrap_or_default()), &mut report).await?;
+    tables::check(&endpoint, session, occasion, &status.unwrap_or_default(), &mut report).await?;
     Ok(report)
-}
-
-fn source(settings: &Arc<Settings>, session: &Connection, variables: &Variables) -> Source {
-    Source {
-        settings: Arc::clone(settings),
-        server: session.server.clone(),
-        flavor: session.flavor,
-        folds_case: variables.folds_case(),
-    }
 }
 
 /// Returns the error for missing privileges, with a `GRANT` for each of `grants`.
@@ -98,7 +108,13 @@ pub(crate) async fn denied(
     let (user, host) = current.text(0).rsplit_once('@').unwrap_or((current.text(0), "%"));
     let statements: Vec<String> = grants
         .into_iter()
-        .map(|it| format!("GRANT {it} TO {}@{}", literal(user), literal(host)))
+        .map(|grant| {
+            format!(
+                "GRANT {grant} TO {}@{}",
+                Engine::MySql.literal(user),
+                Engine::MySql.literal(host)
+            )
+        })
         .collect();
     let remedy = format!("as an administrator: {}", statements.join("; "));
     Ok(ConnectorError::stop(code::PRIVILEGE, ErrorKind::Source, what, remedy).fixed_by(statements))
@@ -110,7 +126,8 @@ pub(crate) async fn cannot_select(
     tables: &[TableName],
 ) -> Result<ConnectorError> {
     let names = tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let grants: Vec<String> = tables.iter().map(|it| format!("SELECT ON {}", it.sql())).collect();
+    let grants: Vec<String> =
+        tables.iter().map(|table| format!("SELECT ON {}", table.sql())).collect();
     denied(session, format!("the user may not read all columns of {names}"), grants).await
 }
 
@@ -119,13 +136,15 @@ pub(crate) fn stored_offset(
     settings: &Settings,
     offset: Option<&SourceOffset>,
 ) -> Result<Option<Offset>> {
-    let Some(offset) = offset.filter(|it| !it.0.is_empty()) else { return Ok(None) };
+    let Some(offset) = offset.filter(|SourceOffset(fields)| !fields.is_empty()) else {
+        return Ok(None);
+    };
     // Other keys would put a row's later changes into another partition (rule R6).
-    if is_debeziums(offset) && settings.modes.is_none() {
+    if is_debeziums(offset) && settings.shared.modes.is_none() {
         let what = "the offset was written by Debezium, but the configuration does not specify the formats that Debezium used";
         return Err(ConnectorError {
             remedy: "set debezium.defaults=true".to_owned(),
-            ..wrong_config(what)
+            ..DIALECT.wrong_config(what)
         });
     }
     Offset::read(offset).map(Some).map_err(|why| {
@@ -145,15 +164,18 @@ pub(crate) async fn examine(
 ) -> Result<Vec<Finding>> {
     let stored = stored_offset(settings, offset)?;
     let mut session = settings.login.connect().await?;
-    let mut report = inspect(settings, &mut session, stored.is_none()).await?;
-    let follows_log = settings.snapshot != SnapshotMode::InitialOnly;
+    let occasion = if stored.is_none() { Occasion::FirstStart } else { Occasion::Restart };
+    let mut report = inspect(settings, &mut session, occasion).await?;
+    let follows_log = settings.shared.snapshot.streams();
     if let Some(stored) = stored.filter(|_| follows_log && report.errors.is_empty()) {
-        let (log, source) =
-            (server_log(&mut session).await?, source(settings, &session, &report.variables));
-        let opened = async { source.scan(&log.start(&stored)?).await };
-        report.errors.extend(opened.await.err().map(|it| settings.advised(it)));
+        let (log, endpoint) = (
+            server_log(&mut session).await?,
+            Endpoint::new(settings, &session, report.variables.folds_case()),
+        );
+        let opened = async { endpoint.scan(&log.start(&stored)?).await };
+        report.errors.extend(opened.await.err().map(|error| settings.shared.advised(error)));
     }
-    report.findings.sort_by_key(|it| std::cmp::Reverse(it.severity));
+    report.findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(report.errors.iter().map(Finding::from_error).chain(report.findings).collect())
 }
 

@@ -1,43 +1,33 @@
 //! Plans an operator's move of the offset.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
+use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{
     MovePlan, MoveTarget, OffsetChange, Position as _, RecordCount, Redelivery, RedeliveryCount,
     RedeliveryFilter, SourceOffset,
 };
 
-use super::offset_edit::{check_offset_change, is_at_or_before};
-use super::source;
+use super::offset_edit::check_offset_change;
 use crate::catalog::{Variables, server_log};
+use crate::client::Endpoint;
 use crate::error::Result;
-use crate::position::{Gtids, Location, Offset, Start};
-use crate::settings::{Settings, SnapshotMode};
-
-pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
-    let (left, right) = (Offset::read(left).ok()?, Offset::read(right).ok()?);
-    match (is_at_or_before(&left, &right), is_at_or_before(&right, &left)) {
-        (true, true) => Some(left.partial.cmp(&right.partial)),
-        (true, false) => Some(Ordering::Less),
-        (false, true) => Some(Ordering::Greater),
-        (false, false) => None,
-    }
-}
+use crate::offset::{Gtids, Location, Offset, Start};
+use crate::settings::Settings;
 
 pub(crate) async fn plan(
     settings: &Arc<Settings>,
     current: Option<&SourceOffset>,
     target: &MoveTarget,
 ) -> Result<MovePlan> {
-    let stored = current.and_then(|it| Offset::read(it).ok());
+    let stored = current.and_then(|offset| Offset::read(offset).ok());
     let at = |location, gtids| {
         let base = stored.clone().unwrap_or_default();
         Offset { location, gtids, ..base }.offset()
     };
     let (base, wanted) = match target {
         MoveTarget::Delete | MoveTarget::Snapshot => {
-            return Ok(MovePlan::starting_over(settings.snapshot != SnapshotMode::NoData));
+            return Ok(MovePlan::starting_over(settings.shared.snapshot.reads_data()));
         }
         MoveTarget::Position(text) => {
             let (location, gtids) = position(text)?;
@@ -50,7 +40,7 @@ pub(crate) async fn plan(
         MoveTarget::Previous { offset, is_intact } => match Offset::read(offset) {
             // The state topic has moved on, so only the position is restored.
             Ok(earlier) if !is_intact => {
-                let is_same = stored.as_ref().is_none_or(|it| it.server == earlier.server);
+                let is_same = stored.as_ref().is_none_or(|stored| stored.server == earlier.server);
                 (current, at(earlier.location.filter(|_| is_same), earlier.gtids))
             }
             _ => (Some(offset), offset.clone()),
@@ -58,15 +48,15 @@ pub(crate) async fn plan(
     };
     let change = OffsetChange { current: base.cloned(), wanted: Some(wanted), allow_skip: true };
     let mut plan = MovePlan::new(check_offset_change(settings, &change).await?.accepted()?);
-    let Some(to) = plan.offset.as_ref().and_then(|it| Offset::read(it).ok()) else {
+    let Some(to) = plan.offset.as_ref().and_then(|offset| Offset::read(offset).ok()) else {
         return Ok(plan);
     };
     plan.skipped = match stored {
-        Some(from) if is_at_or_before(&to, &from) => RecordCount::Exact(0),
+        Some(from) if to.is_at_or_before(&from) => RecordCount::Exact(0),
         _ => RecordCount::Unknown(format!(
             "Undelivered transactions before {} are skipped; their records cannot be counted without \
              decoding them.",
-            to.place()
+            to.position_text()
         )),
     };
     plan.again = RedeliveryCount::InLog(redelivery(to));
@@ -91,15 +81,15 @@ fn position(text: &str) -> Result<(Option<Location>, Option<Gtids>)> {
 async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location> {
     let mut session = settings.login.connect().await?;
     let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
-    let source = source(settings, &session, &variables);
+    let endpoint = Endpoint::new(settings, &session, variables.folds_case());
     for file in log.files.iter().rev() {
-        let mut dump = source.scan(&Start::File(file.at(Location::FIRST), None)).await?;
+        let mut dump = endpoint.scan(&Start::File(file.at(Location::FIRST), None)).await?;
         while dump.assembler.file_created.is_none() {
             let Some(event) = dump.next_event().await? else { break };
             dump.assembler.push(event).map_err(|why| crate::error::unreadable(file, why))?;
         }
         // Times are whole seconds, so the previous file may end with transactions of that second.
-        let created_us = dump.assembler.file_created.map(|it| i64::from(it) * 1_000_000);
+        let created_us = dump.assembler.file_created.map(|seconds| i64::from(seconds) * 1_000_000);
         // Locations compare by their file's number, not by its name.
         let is_first_ever = file.at(0) == Location::new(".1", 0);
         if created_us.is_none_or(|created| created >= time_us) && !is_first_ever {
@@ -112,7 +102,7 @@ async fn location_at(settings: &Arc<Settings>, time_us: i64) -> Result<Location>
         }
         return Ok(log.end());
     }
-    let oldest = log.files.first().map(|it| it.at(Location::FIRST)).unwrap_or_default();
+    let oldest = log.files.first().map(|file| file.at(Location::FIRST)).unwrap_or_default();
     Err(MoveTarget::refused(
         format!("the binary logs of that time were purged; the oldest file is {}", oldest.file),
         format!("specify a later time, or the oldest position, {oldest}"),

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{
     ConnectorError, ErrorKind, OffsetChange, OffsetDecision, Position as _, Retry, SourceOffset,
 };
+use highwater_database::Engine;
 use highwater_database::mysql::Flavor;
 
-use super::{source, stored_offset};
+use super::stored_offset;
 use crate::catalog::{Variables, server_log};
+use crate::client::Endpoint;
 use crate::error::{Result, code};
-use crate::name::literal;
-use crate::position::{FIELDS, Offset, Start, is_debeziums};
+use crate::offset::{FIELDS, Offset, Start, is_debeziums};
 use crate::settings::Settings;
 
 const HOW: &str = "specify file=NAME pos=OFFSET at the end of a transaction, or gtids=SET";
@@ -25,7 +27,7 @@ pub(crate) async fn check_offset_change(
         Ok(offset) => Ok(OffsetDecision::Accepted(Some(offset.offset()))),
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
         Err(ConnectorError { what, code: code::RESET, .. }) => {
-            let detail = what.split_once(": ").map_or(&*what, |it| it.1);
+            let detail = what.split_once(": ").map_or(&*what, |(_, detail)| detail);
             Ok(OffsetDecision::Refused {
                 what: format!("the offset does not match the binary log: {detail}"),
                 remedy: HOW.to_owned(),
@@ -57,29 +59,40 @@ async fn checked(
     let wanted =
         stored_offset(settings, Some(given))?.ok_or_else(|| refusal("the offset is empty", HOW))?;
     // An offset that cannot be read is no reason against a better one.
-    let current = change.current.as_ref().and_then(|it| Offset::read(it).ok());
+    let current = change.current.as_ref().and_then(|offset| Offset::read(offset).ok());
     let mut session = settings.login.connect().await?;
     let (variables, log) = (Variables::read(&mut session).await?, server_log(&mut session).await?);
     let mut offset = settled(wanted, current.as_ref(), &log.server)?;
     let start = log.start(&offset)?;
     // This fails inside an event or a transaction.
-    source(settings, &session, &variables).scan(&start).await?.next_transaction().await?;
+    Endpoint::new(settings, &session, variables.folds_case())
+        .scan(&start)
+        .await?
+        .next_transaction()
+        .await?;
     if let (Start::File(location, _), Flavor::MariaDb, None) =
         (&start, session.flavor, &offset.gtids)
     {
-        let sql =
-            format!("SELECT BINLOG_GTID_POS({}, {})", literal(&location.file), location.offset);
-        offset.gtids = session.row(&sql).await?.0.pop().flatten().and_then(|it| it.parse().ok());
+        let sql = format!(
+            "SELECT BINLOG_GTID_POS({}, {})",
+            Engine::MySql.literal(&location.file),
+            location.offset
+        );
+        offset.gtids =
+            session.row(&sql).await?.0.pop().flatten().and_then(|text| text.parse().ok());
     }
     let may_skip = |current: &Offset| {
-        !is_at_or_before(&offset, current)
+        !offset.is_at_or_before(current)
             || matches!(start, Start::After(_)) && log.was_switched_after(current)
     };
     if let Some(current) =
-        current.filter(|it| !change.allow_skip && offset.is_moved && may_skip(it))
+        current.filter(|current| !change.allow_skip && offset.is_moved && may_skip(current))
     {
-        let what =
-            format!("moving from {} to {} may skip changes", current.place(), offset.place());
+        let what = format!(
+            "moving from {} to {} may skip changes",
+            current.position_text(),
+            offset.position_text()
+        );
         return Err(refusal(what, "add --allow-skip to accept that they are never delivered"));
     }
     Ok(offset)
@@ -89,7 +102,7 @@ async fn checked(
 /// were changed, the other part no longer matches and is dropped.
 fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
     let Some(current) = current else { return Ok(Offset { state: None, partial: None, ..wanted }) };
-    if wanted.state.is_some_and(|it| Some(it) != current.state)
+    if wanted.state.is_some_and(|state| Some(state) != current.state)
         || wanted.partial.is_some() && wanted.partial != current.partial
     {
         return Err(refusal("state, transaction and event_index can be removed but not set", HOW));
@@ -116,14 +129,4 @@ fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Off
         is_moved: true,
         ..Offset::default()
     })
-}
-
-pub(super) fn is_at_or_before(offset: &Offset, current: &Offset) -> bool {
-    match (
-        offset.location.as_ref().zip(current.location.as_ref()),
-        offset.gtids.as_ref().zip(current.gtids.as_ref()),
-    ) {
-        (Some((new, old)), _) if offset.server == current.server => new <= old,
-        (_, gtids) => gtids.is_some_and(|(new, old)| new.is_within(old)),
-    }
 }

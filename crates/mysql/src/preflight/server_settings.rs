@@ -1,11 +1,12 @@
 //! Checks the server's variables. A fix is worded for the place where the server keeps them.
 
+use highwater_cdc::source::patch_command;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::mysql::{Connection, Flavor};
 
 use super::{Report, warning};
 use crate::catalog::Variables;
-use crate::error::{Result, code, patch};
+use crate::error::{Result, code};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Hosting {
@@ -86,7 +87,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
         let error = ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy);
         errors.push(if sql.is_some() { error.fixed_by(sql) } else { error });
     };
-    let mut release = variables.get("version").split('.').map(|it| it.parse().unwrap_or(0));
+    let mut release = variables.get("version").split('.').map(|part| part.parse().unwrap_or(0));
     if !matches!(
         (release.next(), release.next()),
         (Some(8 | 9 | 11..), _) | (Some(10), Some(5_u32..))
@@ -135,7 +136,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
             code::SERVER_ID,
             ErrorKind::Configuration,
             what,
-            patch("database.server.id=0"),
+            patch_command("database.server.id=0"),
         ));
     }
     advise(facts, report);
@@ -152,7 +153,7 @@ fn advise(facts: &Facts, Report { variables, findings, .. }: &mut Report) {
                 reason,
                 remedy,
             );
-            findings.push(Finding { sql: sql.map(|it| (it + ";").into()), ..finding });
+            findings.push(Finding { sql: sql.map(|sql| (sql + ";").into()), ..finding });
         }
     };
     let (warn, note) = (Severity::Warning, Severity::Note);
@@ -175,7 +176,12 @@ fn advise(facts: &Facts, Report { variables, findings, .. }: &mut Report) {
         "if the server's machine fails, committed changes can be missing from the binary log",
     );
     let seconds = |name: &str, unit: f64| {
-        variables.get(name).parse::<f64>().ok().filter(|it| *it > 0.0).map(|it| it * unit)
+        variables
+            .get(name)
+            .parse::<f64>()
+            .ok()
+            .filter(|count| *count > 0.0)
+            .map(|count| count * unit)
     };
     let kept = seconds("binlog_expire_logs_seconds", 1.0).or(seconds("expire_logs_days", 86_400.0));
     let purges = "if the connector stops for longer than the server keeps its binary logs, it needs a new snapshot";
@@ -236,8 +242,8 @@ mod tests {
         report
             .errors
             .iter()
-            .map(|it| &*it.remedy)
-            .chain(report.findings.iter().map(|it| &*it.remedy))
+            .map(|error| &*error.remedy)
+            .chain(report.findings.iter().map(|finding| &*finding.remedy))
             .collect()
     }
 

@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::filter::work_table_notice;
+use highwater_cdc::schema::SchemaHistory;
+use highwater_cdc::source::Name as _;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
+use highwater_database::Engine;
 use highwater_database::mysql::{Connection, Row};
 
-use super::{Report, cannot_select, denied, warning};
-use crate::catalog::{self, DictionaryLookup, Source};
-use crate::delivery::describe;
+use super::{Occasion, Report, cannot_select, denied, warning};
+use crate::catalog::{self, DictionaryLookup};
+use crate::client::Endpoint;
 use crate::error::{Result, code};
-use crate::name::{TableName, quoted};
+use crate::name::TableName;
+use crate::output::Shape;
 use crate::schema::Kind;
 
 /// The number of names that a message lists.
@@ -18,37 +22,39 @@ const LISTED: usize = 10;
 
 fn list(names: impl IntoIterator<Item = String>) -> String {
     let names: Vec<String> = names.into_iter().collect();
-    let more =
-        names.len().checked_sub(LISTED).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+    let more = names
+        .len()
+        .checked_sub(LISTED)
+        .filter(|rest| *rest > 0)
+        .map(|rest| format!(" and {rest} more"));
     names[..names.len().min(LISTED)].join(", ") + &more.unwrap_or_default()
 }
 
 /// Runs the preflight checks of the captured tables. `status` is the row of
 /// `SHOW BINARY LOG STATUS`.
 pub(super) async fn check(
-    source: &Source,
+    endpoint: &Endpoint,
     session: &mut Connection,
-    (is_first, status): (bool, Row),
+    occasion: Occasion,
+    status: &Row,
     report: &mut Report,
 ) -> Result<()> {
-    let filter = &source.settings.filter;
-    let visible = catalog::tables(session, source.folds_case)
-        .await?
-        .into_iter()
-        .filter(|it| it.1)
-        .map(|it| it.0);
-    let visible: Vec<TableName> =
-        visible.filter(|name| filter.has_database(&name.database)).collect();
+    let filter = &endpoint.settings.filter;
+    let is_first = occasion == Occasion::FirstStart;
+    let visible = catalog::tables(session, endpoint.folds_case).await?.into_iter();
+    let visible =
+        visible.filter(|(name, is_table)| *is_table && filter.has_database(&name.database));
+    let visible: Vec<TableName> = visible.map(|(name, _)| name).collect();
     let captured: Vec<&TableName> = visible.iter().filter(|name| filter.matches(name)).collect();
-    patterns(source, session, (&visible, is_first && captured.is_empty()), report).await?;
-    let [only, ignored] =
-        [2, 3].map(|at| status.text(at).split(',').filter(|it| !it.is_empty()).collect::<Vec<_>>());
+    patterns(endpoint, session, &visible, is_first && captured.is_empty(), report).await?;
+    let [only, ignored] = [2, 3]
+        .map(|at| status.text(at).split(',').filter(|name| !name.is_empty()).collect::<Vec<_>>());
     let is_unlogged = |database: &&str| {
         ignored.contains(database) && only.is_empty()
             || !only.is_empty() && !only.contains(database)
     };
     let unlogged: BTreeSet<&str> =
-        captured.iter().map(|it| it.database.as_str()).filter(is_unlogged).collect();
+        captured.iter().map(|name| name.database.as_str()).filter(is_unlogged).collect();
     if !unlogged.is_empty() {
         let what = format!(
             "the server does not log the changes of {}",
@@ -63,18 +69,22 @@ pub(super) async fn check(
         let remedy = "to capture it, add its full name to table.include.list";
         Finding::new(Severity::Note, code::TABLE, what, reason, remedy)
     }));
-    cascades(source, session, report).await?;
-    if is_first { columns(source, session, &captured, report).await } else { Ok(()) }
+    cascades(endpoint, session, report).await?;
+    if is_first || endpoint.settings.shared.options.columns.names_columns() {
+        columns(endpoint, session, &captured, is_first, report).await?;
+    }
+    Ok(())
 }
 
 /// Reports the patterns that match nothing. With `is_error`, an include list with such a pattern prevents the start.
 async fn patterns(
-    source: &Source,
+    endpoint: &Endpoint,
     session: &mut Connection,
-    (visible, is_error): (&[TableName], bool),
+    visible: &[TableName],
+    is_error: bool,
     report: &mut Report,
 ) -> Result<()> {
-    let filter = &source.settings.filter;
+    let filter = &endpoint.settings.filter;
     let databases: Vec<String> =
         session.query("SHOW DATABASES").await?.iter().map(|row| row.text(0).to_owned()).collect();
     let names: Vec<String> = visible.iter().map(TableName::plain).collect();
@@ -83,25 +93,26 @@ async fn patterns(
         ("table.include.list", filter.tables.include.unmatched(&names)),
         ("database.exclude.list", filter.databases.exclude.unmatched(&databases)),
         ("table.exclude.list", filter.tables.exclude.unmatched(&names)),
-        ("the snapshot's filter", source.settings.options.snapshot.unmatched(&names)),
+        ("the snapshot's filter", endpoint.settings.shared.options.snapshot.unmatched(&names)),
     ];
-    for (key, patterns) in lists.into_iter().filter(|it| !it.1.is_empty()) {
+    for (key, patterns) in lists.into_iter().filter(|(_, patterns)| !patterns.is_empty()) {
         let what = format!(
             "{key} has {}, which matches nothing that the user can see",
-            list(patterns.iter().map(|it| (*it).to_owned()))
+            list(patterns.iter().map(|pattern| (*pattern).to_owned()))
         );
         // A pattern that is a plain name tells what to grant.
-        let plain = |it: &&str| {
-            it.replace('\\', "")
+        let plain = |pattern: &&str| {
+            pattern
+                .replace('\\', "")
                 .split('.')
                 .next()
-                .filter(|it| !it.contains(['*', '+', '(', '[', '|', '?']))
-                .map(quoted)
+                .filter(|database| !database.contains(['*', '+', '(', '[', '|', '?']))
+                .map(|name| Engine::MySql.quoted(name))
         };
         let hidden: BTreeSet<String> = patterns
             .iter()
             .filter_map(plain)
-            .filter(|it| databases.iter().all(|seen| quoted(seen) != *it))
+            .filter(|database| databases.iter().all(|seen| Engine::MySql.quoted(seen) != *database))
             .collect();
         let mut error = ConnectorError::stop(
             code::TABLE,
@@ -110,9 +121,12 @@ async fn patterns(
             "check the spelling and the user's grants",
         );
         if !hidden.is_empty() && key.contains("include") {
-            let grant =
-                denied(session, what, hidden.into_iter().map(|it| format!("SELECT ON {it}.*")))
-                    .await?;
+            let grant = denied(
+                session,
+                what,
+                hidden.into_iter().map(|database| format!("SELECT ON {database}.*")),
+            )
+            .await?;
             error = ConnectorError {
                 code: code::TABLE,
                 remedy: format!("check the spelling; {}", grant.remedy),
@@ -121,7 +135,8 @@ async fn patterns(
         }
         match is_error && key.contains("include") {
             // A database that is missing explains its missing tables.
-            true if error.sql.is_some() && report.errors.iter().any(|it| it.sql == error.sql) => {}
+            true if error.sql.is_some()
+                && report.errors.iter().any(|other| other.sql == error.sql) => {}
             true => report.errors.push(error),
             false => report.findings.push(warning(
                 code::TABLE,
@@ -134,21 +149,33 @@ async fn patterns(
     Ok(())
 }
 
-/// Checks that every table can be read, and that the rules for columns fit.
+/// Checks that the rules for columns fit. With `is_first`, every table must also be readable.
 async fn columns(
-    source: &Source,
+    endpoint: &Endpoint,
     session: &mut Connection,
     captured: &[&TableName],
+    is_first: bool,
     report: &mut Report,
 ) -> Result<()> {
     let (mut unreadable, mut columns, mut inexact) = (Vec::new(), Vec::new(), Vec::new());
     for name in captured {
-        match catalog::definition(session, name).await? {
+        let found = match is_first {
+            true => catalog::definition(session, name).await?,
+            false => catalog::listed_definition(session, name).await?,
+        };
+        match found {
             DictionaryLookup::Table(definition) => {
-                report.errors.extend(describe(&source.settings, name, &definition).err());
+                let shape = Shape::new(
+                    &endpoint.settings,
+                    &SchemaHistory::default(),
+                    name,
+                    &definition,
+                    ("", 0),
+                );
+                report.errors.extend(shape.check().err().filter(|_| is_first));
                 for column in &definition.columns {
                     columns.push(format!("{}.{}", name.plain(), column.name));
-                    if matches!(&column.kind, Kind::Enum(labels) | Kind::Set(labels) if labels.iter().any(|it| it.contains('?')))
+                    if matches!(&column.kind, Kind::Enum(labels) | Kind::Set(labels) if labels.iter().any(|label| label.contains('?')))
                     {
                         inexact.extend(columns.last().cloned());
                     }
@@ -161,14 +188,15 @@ async fn columns(
     if !unreadable.is_empty() {
         report.errors.push(cannot_select(session, &unreadable).await?);
     }
-    let unmatched =
-        list(source.settings.options.columns.unmatched(&columns).into_iter().map(str::to_owned));
+    let unmatched = list(
+        endpoint.settings.shared.options.columns.unmatched(&columns).into_iter().map(str::to_owned),
+    );
     report.findings.extend((!unmatched.is_empty()).then(|| {
         let what = format!("the rule for {unmatched} matches no captured column");
         warning(
             code::CONFIG,
             what,
-            "a column that was meant to be hidden is delivered",
+            "a column that was meant to be hidden may be delivered",
             "write the pattern as database.table.column",
         )
     }));
@@ -189,7 +217,11 @@ async fn columns(
 
 /// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without
 /// logging them. MySQL 9.6 logs them by default.
-async fn cascades(source: &Source, session: &mut Connection, report: &mut Report) -> Result<()> {
+async fn cascades(
+    endpoint: &Endpoint,
+    session: &mut Connection,
+    report: &mut Report,
+) -> Result<()> {
     if report.variables.get("innodb_native_foreign_keys") == "OFF" {
         return Ok(());
     }
@@ -198,12 +230,13 @@ async fn cascades(source: &Source, session: &mut Connection, report: &mut Report
     let children =
         session.query(sql).await?.into_iter().map(|row| TableName::new(row.text(0), row.text(1)));
     let mut keys = Vec::new();
-    for name in children.filter(|name| source.settings.filter.matches(name)) {
+    for name in children.filter(|name| endpoint.settings.filter.matches(name)) {
         let created = session
             .optional(&format!("SHOW CREATE TABLE {}", name.sql()))
             .await?
             .unwrap_or_default();
-        let acts = |line: &&str| [" CASCADE", " SET NULL"].iter().any(|it| line.contains(it));
+        let acts =
+            |line: &&str| [" CASCADE", " SET NULL"].iter().any(|action| line.contains(action));
         let constraints = created.iter().flat_map(|row| row.text(1).lines()).filter(acts);
         let constraints = constraints
             .filter_map(|line| line.trim().strip_prefix("CONSTRAINT ")?.split_once(" FOREIGN KEY"));

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::alter::is_same_name;
 use crate::binlog::charset::Charsets;
 use crate::binlog::table_map::{MappedColumn, Storage, TableMap};
 
@@ -50,9 +51,10 @@ impl Kind {
         let (name, rest) =
             column_type.split_at(column_type.find(['(', ' ']).unwrap_or(column_type.len()));
         let arguments =
-            rest.strip_prefix('(').and_then(|it| it.split(')').next()).unwrap_or_default();
-        let number =
-            |nth: usize| arguments.split(',').nth(nth).and_then(|it| it.parse().ok()).unwrap_or(0);
+            rest.strip_prefix('(').and_then(|inner| inner.split(')').next()).unwrap_or_default();
+        let number = |nth: usize| {
+            arguments.split(',').nth(nth).and_then(|digits| digits.parse().ok()).unwrap_or(0)
+        };
         let int = |bytes| Self::Int { bytes, is_unsigned: rest.contains("unsigned") };
         match name {
             "tinyint" => int(1),
@@ -134,24 +136,6 @@ impl Kind {
             _ => format!("{self:?}").to_lowercase().replace("(0)", ""),
         }
     }
-
-    /// Returns true if every value of this type reads the same after a change to `new`.
-    fn is_kept_by(&self, new: &Self) -> bool {
-        match (self, new) {
-            // Outside strict mode a narrowing change cuts values.
-            (Self::Int { bytes, is_unsigned }, Self::Int { bytes: wider, is_unsigned: stays }) => {
-                (is_unsigned == stays && bytes <= wider) || (*is_unsigned && bytes < wider)
-            }
-            (
-                Self::Decimal { precision, scale },
-                Self::Decimal { precision: wider, scale: same },
-            ) => precision <= wider && scale == same,
-            (Self::Text(length), Self::Text(longer)) => length <= longer,
-            (Self::Enum(labels), Self::Enum(more)) => labels.iter().all(|it| more.contains(it)),
-            (Self::Set(labels), Self::Set(more)) => more.starts_with(labels),
-            _ => self == new,
-        }
-    }
 }
 
 /// Returns the quoted strings in the dictionary's text.
@@ -160,7 +144,7 @@ pub(crate) fn literals(text: &str) -> Vec<String> {
     while letters.any(|letter| letter == '\'') {
         let letter = || match letters.next()? {
             '\'' => letters.next_if_eq(&'\''),
-            '\\' => letters.next().map(|it| match it {
+            '\\' => letters.next().map(|escaped| match escaped {
                 '0' => '\0',
                 'n' => '\n',
                 'r' => '\r',
@@ -176,6 +160,9 @@ pub(crate) fn literals(text: &str) -> Vec<String> {
 /// One column of a row image.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Column {
+    /// The id that the column keeps through renames. The dictionary and release 0.2.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
     pub(crate) name: String,
     pub(crate) kind: Kind,
     /// The type as the server spells it.
@@ -193,12 +180,20 @@ pub(crate) struct Column {
     pub(crate) is_hidden: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_auto_increment: bool,
+    /// The ids of the columns that a generated column reads. They are names until the table has ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) inputs: Vec<String>,
+    /// Whether the type is only an estimate, because the column changed again before the dictionary
+    /// was read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_uncertain: bool,
 }
 
 impl Column {
     pub(crate) fn new(name: &str, kind: Kind) -> Self {
         let (name, sql_type, charset) = (name.to_owned(), kind.sql(), String::new());
         Self {
+            id: None,
             name,
             kind,
             sql_type,
@@ -207,7 +202,14 @@ impl Column {
             default: None,
             is_hidden: false,
             is_auto_increment: false,
+            inputs: Vec::new(),
+            is_uncertain: false,
         }
+    }
+
+    /// Returns true if the column's values have a character set.
+    pub(super) const fn has_text(&self) -> bool {
+        matches!(self.kind, Kind::Text(_) | Kind::Enum(_) | Kind::Set(_))
     }
 
     /// Builds a column from its table map entry. Returns `None` if the server does not list the
@@ -233,10 +235,11 @@ impl Column {
         let has_labels = mapped.labels.is_some();
         let fits = match (&self.kind, &seen.kind) {
             (K::Int { bytes, is_unsigned }, K::Int { bytes: size, .. }) => {
-                bytes == size && mapped.is_unsigned.is_none_or(|it| it == *is_unsigned)
+                bytes == size && mapped.is_unsigned.is_none_or(|logged| logged == *is_unsigned)
             }
             (K::Text(_), K::Text(_) | K::Binary(_)) => {
-                mapped.collation.is_none() || self.charset == seen.charset
+                let is_estimate = self.is_uncertain && seen.has_text();
+                mapped.collation.is_none() || self.charset == seen.charset || is_estimate
             }
             (K::Uuid | K::Inet6, K::Binary(16))
             | (K::Inet4, K::Binary(4))
@@ -251,13 +254,18 @@ impl Column {
             (own, other) => own == other,
         };
         let kind = if has_labels { &seen.kind } else { &self.kind };
-        fits.then(|| Self { kind: kind.clone(), is_nullable: seen.is_nullable, ..self.clone() })
+        let charset = if self.is_uncertain { &seen.charset } else { &self.charset };
+        let (kind, charset) = (kind.clone(), charset.clone());
+        fits.then(|| Self { kind, charset, is_nullable: seen.is_nullable, ..self.clone() })
     }
 }
 
 /// The columns of a table in the order of its row images.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Definition {
+pub struct Definition {
+    /// The id that the table keeps through renames. The dictionary and release 0.2.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<String>,
     pub(crate) columns: Vec<Column>,
     /// The names of the primary key's columns, or those of a unique key without NULL.
     pub(crate) key: Vec<String>,
@@ -267,9 +275,26 @@ pub(crate) struct Definition {
     /// In a system-versioned table, the column with the time at which a row became history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) row_end: Option<String>,
+    /// The ids of the columns that logged statements dropped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) dropped_columns: Vec<String>,
+    /// Whether even the names and the order of the columns are estimates.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_untraced: bool,
 }
 
 impl Definition {
+    /// Lists the columns that are not internal to the server.
+    pub(crate) fn visible(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| !column.is_hidden)
+    }
+
+    /// Marks the type of every column as an estimate.
+    pub(crate) fn uncertain(mut self) -> Self {
+        self.columns.iter_mut().for_each(|column| column.is_uncertain = true);
+        self
+    }
+
     pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)
     }
@@ -289,7 +314,7 @@ impl Definition {
         let seen = map.columns.iter().map(|mapped| Column::of(mapped, charsets));
         let seen = seen.collect::<Option<Vec<_>>>()?.into_iter().zip(&map.columns);
         if !map.has_names() {
-            let known = known.filter(|it| it.columns.len() == map.columns.len())?;
+            let known = known.filter(|known| known.columns.len() == map.columns.len())?;
             let columns = known
                 .columns
                 .iter()
@@ -298,56 +323,18 @@ impl Definition {
             return Some(Self { columns: columns.collect::<Option<_>>()?, ..known.clone() });
         }
         let column = |(seen, mapped): (Column, &MappedColumn)| {
-            let own = known.and_then(|it| it.columns.get(it.index_of(&seen.name)?));
-            own.and_then(|own| own.confirmed(&seen, mapped)).unwrap_or(seen)
+            let mut columns = known.iter().flat_map(|known| &known.columns);
+            let own = columns.find(|own| is_same_name(&own.name, &seen.name));
+            let own = own.and_then(|own| own.confirmed(&seen, mapped));
+            own.map_or(seen.clone(), |own| Column { name: seen.name, ..own })
         };
         let mut definition = Self { columns: seen.map(column).collect(), ..Self::default() };
-        definition.row_end =
-            known.and_then(|it| it.row_end.clone()).filter(|it| definition.index_of(it).is_some());
+        definition.row_end = known
+            .and_then(|known| known.row_end.clone())
+            .filter(|end| definition.index_of(end).is_some());
         let names = map.key.iter().map(|index| &definition.columns[*index].name);
         definition.key =
             names.filter(|name| Some(*name) != definition.row_end.as_ref()).cloned().collect();
         Some(definition)
-    }
-
-    /// Returns the definition before these columns were added, if it has them all.
-    pub(crate) fn without(mut self, added: &[String]) -> Option<Self> {
-        for name in added.iter().map(|name| name.to_lowercase()) {
-            let at = self.columns.iter().position(|column| column.name.to_lowercase() == name)?;
-            if self.key.contains(&self.columns.remove(at).name) {
-                self.key.clear();
-            }
-        }
-        Some(self)
-    }
-
-    /// Returns why consumers' copies are stale after a change to `new`, if they are. `is_strict` is
-    /// false if the statement may have replaced values that did not fit.
-    pub(crate) fn invalidated_by(&self, new: &Self, is_strict: bool) -> Option<String> {
-        let successor = |(at, old): (usize, &Column)| {
-            let renamed = || new.columns.get(at).filter(|it| self.index_of(&it.name).is_none());
-            new.index_of(&old.name).map(|at| &new.columns[at]).or_else(renamed)
-        };
-        let is_kept = |old: &Column, new: &Column| {
-            let fits = (new.is_nullable || !old.is_nullable)
-                && [&*old.charset, "utf8mb4"].contains(&&*new.charset);
-            // CHAR drops trailing spaces, and AUTO_INCREMENT replaces zero and NULL.
-            let rewrites = |it: &Column| (it.sql_type.starts_with("char"), it.is_auto_increment);
-            let (was, is) = (rewrites(old), rewrites(new));
-            old.kind.is_kept_by(&new.kind) && (is_strict || fits) && was.0 >= is.0 && was.1 >= is.1
-        };
-        let converted = self
-            .columns
-            .iter()
-            .enumerate()
-            .find(|old| successor(*old).is_some_and(|new| !is_kept(old.1, new)));
-        let is_renamed =
-            || self.columns.len() == new.columns.len() && self.key_indexes() == new.key_indexes();
-        match converted {
-            Some((_, column)) => {
-                Some(format!("column {} was converted to another type", column.name))
-            }
-            None => (self.key != new.key && !is_renamed()).then(|| "its key changed".to_owned()),
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use highwater_cdc::source::{RowFault, SourceRow, SourceSettings};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
 use highwater_database::mysql::reader::{Malformed, Parsed, Reader, little_endian};
 
@@ -27,7 +28,7 @@ impl Layout {
         let charsets = definition
             .columns
             .iter()
-            .map(|it| charsets.get(&it.charset).unwrap_or_default())
+            .map(|column| charsets.get(&column.charset).unwrap_or_default())
             .collect();
         let row_end = definition.row_end.as_ref().and_then(|name| definition.index_of(name));
         Self { definition, storage, charsets, row_end }
@@ -135,7 +136,7 @@ impl Layout {
     pub(crate) fn is_history(&self, fields: &[Field<'_>]) -> bool {
         // A current row ends at the greatest timestamp, in 2038 or in 2106, or at the greatest id.
         let is_current = |end: &[u8]| {
-            end.get(..4).is_some_and(|it| matches!(it, [0x7F | 0xFF, 0xFF, 0xFF, 0xFF]))
+            end.get(..4).is_some_and(|head| matches!(head, [0x7F | 0xFF, 0xFF, 0xFF, 0xFF]))
         };
         matches!(self.row_end.and_then(|at| fields.get(at)), Some(Field::Stored(end)) if !is_current(end))
     }
@@ -207,9 +208,24 @@ impl Image<'_> {
             Kind::DateTime(_) | Kind::Timestamp(_) => "1970-01-01 00:00:00",
             _ => return None,
         };
-        let is_invalid =
-            |text: &str| text.get(..10).is_none_or(|it| it.parse::<jiff::civil::Date>().is_err());
+        let is_invalid = |text: &str| {
+            text.get(..10).is_none_or(|date| date.parse::<jiff::civil::Date>().is_err())
+        };
         matches!(cell, Cell::Text(text) if is_invalid(text)).then_some(Cell::Text(epoch))
+    }
+}
+
+impl SourceRow for Image<'_> {
+    fn size(self) -> usize {
+        self.fields.iter().map(Field::size).sum()
+    }
+
+    fn values(self) -> impl std::fmt::Debug {
+        self.fields
+    }
+
+    fn fault(RowError(cause): RowError, _: &SourceSettings) -> RowFault {
+        RowFault { cause, fix: "stop capturing the column or the table".to_owned() }
     }
 }
 

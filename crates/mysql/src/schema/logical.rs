@@ -59,9 +59,11 @@ impl Column {
                 Some("1970-01-01 00:00:00".to_owned())
             }
             Kind::Int { .. } | Kind::Year => {
-                constant.and_then(|it| Some(it.parse::<i64>().ok()?.to_string()))
+                constant.and_then(|number| Some(number.parse::<i64>().ok()?.to_string()))
             }
-            Kind::Bit(_) => text.strip_prefix("b'").map(|it| it.trim_end_matches('\'').to_owned()),
+            Kind::Bit(_) => {
+                text.strip_prefix("b'").map(|bits| bits.trim_end_matches('\'').to_owned())
+            }
             Kind::Date if text.contains("0000-00-00") && !self.is_nullable => {
                 Some("1970-01-01".to_owned())
             }

@@ -1,9 +1,11 @@
 //! Table definitions, and how they give names and values to the fields of a row. No I/O. Uses
 //! `binlog`.
 
+mod alter;
+mod conversion;
 mod definition;
 mod layout;
 mod logical;
 
 pub(crate) use definition::{Column, Definition, Kind, ROW_HASH};
-pub(crate) use layout::{Image, Layout, RowError};
+pub(crate) use layout::{Image, Layout};

@@ -1,7 +1,8 @@
 //! Decides which tables are captured.
 
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
-use highwater_connector::{Config, Problem, patterns};
+use highwater_cdc::source::{Name as _, name_filter};
+use highwater_connector::{Config, Problem};
 
 use crate::name::TableName;
 
@@ -18,20 +19,12 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(super) fn new(config: &Config, signals: Option<&str>) -> Result<Self, Problem> {
-        let lists = |kind: &str| {
-            let [include, exclude] =
-                ["include", "exclude"].map(|list| format!("{kind}.{list}.list"));
-            let [included, excluded] = [&include, &exclude].map(|key| patterns(config.text(key)));
-            if !included.is_empty() && !excluded.is_empty() {
-                return Err(Problem::new(&exclude, format!("cannot be combined with {include}")));
-            }
-            let key = if included.is_empty() { exclude } else { include };
-            NameFilter::new(&included, &excluded, false).map_err(|error| {
-                Problem::new(&key, format!("contains an invalid regular expression: {error}"))
-            })
-        };
         let signals = signals.map(|name| name.replace(['"', '`'], ""));
-        Ok(Self { databases: lists("database")?, tables: lists("table")?, signals })
+        Ok(Self {
+            databases: name_filter(config, "database")?,
+            tables: name_filter(config, "table")?,
+            signals,
+        })
     }
 
     pub(crate) fn has_database(&self, database: &str) -> bool {
@@ -39,7 +32,7 @@ impl Filter {
     }
 
     pub(crate) fn is_signal_table(&self, name: &TableName) -> bool {
-        self.signals.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&name.plain()))
+        self.signals.as_ref().is_some_and(|table| table.eq_ignore_ascii_case(&name.plain()))
     }
 
     fn is_listed(&self, name: &TableName) -> bool {

@@ -1,7 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
-use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
-use highwater_cdc::settings::{RECORD_LIMIT, topic_keys};
+use highwater_cdc::debezium::keys::{Ignored, Restricted};
+use highwater_cdc::source;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
 
 const JAVA: &str = "Java code cannot be loaded. Remove the key.";
@@ -105,24 +105,11 @@ const IGNORED: &[Ignored] = &[
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
 pub(super) fn restricted() -> Vec<Restricted> {
-    let shared =
-        common::RESTRICTED.iter().filter(|key| RESTRICTED.iter().all(|own| own.0 != key.0));
-    RESTRICTED.iter().chain(shared).copied().collect()
+    source::keys::restricted(RESTRICTED, IGNORED)
 }
 
-/// Returns the connector's keys. An own key replaces a shared one of the same name.
 pub(crate) fn definition() -> ConfigDef {
-    let unimplemented = common::unimplemented(&restricted(), &[IGNORED, common::IGNORED].concat());
-    let mut keys: Vec<ConfigKey> = Vec::new();
-    let skip = vec![highwater_cdc::skip::KEY];
-    for key in
-        [login_keys(), capture_keys(), skip, topic_keys(), common::common(), unimplemented].concat()
-    {
-        if keys.iter().all(|known| known.name != key.name) {
-            keys.push(key);
-        }
-    }
-    ConfigDef::new(keys)
+    source::keys::definition([login_keys(), capture_keys()].concat(), RESTRICTED, IGNORED)
 }
 
 fn login_keys() -> Vec<ConfigKey> {
@@ -163,16 +150,13 @@ fn login_keys() -> Vec<ConfigKey> {
         "connect.timeout.ms": Int { min: 100, max: 2_147_483_647 }, Some("30000"), Low;
         /// Maximum time that the server may be silent before the task retries, in milliseconds.
         "database.answer.timeout.ms": Int { min: 2_000, max: 86_400_000 }, Some("120000"), Low;
-        /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server name in
-        /// offsets and records. At most 200 letters, digits, '.', '_' and '-'.
-        "topic.prefix": String, None, High;
     }
     .into()
 }
 
 fn capture_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    use KeyType::{Boolean, Choice, Int, List, String};
+    use KeyType::{Boolean, Choice, List};
     const MODES: &[&str] = &[
         "initial",
         "initial_only",
@@ -195,16 +179,11 @@ fn capture_keys() -> Vec<ConfigKey> {
         "table.include.list": List, Some(""), High;
         /// Tables to exclude. Cannot be combined with table.include.list.
         "table.exclude.list": List, Some(""), Medium;
-        /// Operations that are not delivered, separated by commas: c (insert), u (update), d (delete), t
-        /// (truncate), or none.
-        "skipped.operations": List, Some("none"), Low;
         /// initial: each table is read when it becomes captured. initial_only: the connector stops reading
         /// when that is done. when_needed: as initial, and a purged or reset binary log causes a new snapshot.
         /// always: as when_needed, and the tables are read at every start. no_data, and the other values:
         /// tables are read only on request.
         "snapshot.mode": Choice(MODES), Some("initial"), High;
-        /// Rows in one chunk of a snapshot. A chunk also ends at 16 MB.
-        "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
         /// The response when a table changes without rows that can be delivered. snapshot: the table is read
         /// again. warn: the status reports the table as stale. fail: the task stops. Empty: snapshot, or warn
         /// with snapshot.mode no_data or with transforms; but a write in statement format stops the task.
@@ -218,12 +197,6 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Whether source.query holds the statement of each change. Needs binlog_rows_query_log_events or
         /// binlog_annotate_row_events, and cannot be combined with rules for columns.
         "include.query": Boolean, Some("false"), Low;
-        /// With converters: the placeholder for a value that binlog_row_image left out. The hw.states header
-        /// lists the affected columns.
-        "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
-        /// Largest record in bytes, with key and headers. A larger one stops the task, unless errors.tolerance
-        /// is all. The trail is created with this limit.
-        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
     }
     .into()
 }

@@ -87,7 +87,7 @@ mod tests {
         let read =
             keys("jdbc:mysql://h/my.shop?user=u&ssl-mode=REQUIRED&serverTimezone=UTC").unwrap();
         let values = ["user", "password", "ssl.mode", "include.list", "port"]
-            .map(|it| &read[&format!("database.{it}")]);
+            .map(|key| &read[&format!("database.{key}")]);
         assert_eq!(values, ["u", "from-env", "required", r"my\.shop", "3306"]);
         assert!(keys("mysql://u@h").unwrap_err().contains("no database"));
         assert!(!keys("mysql://u@h/d?password=Top&Secret=1").unwrap_err().contains("Secret"));

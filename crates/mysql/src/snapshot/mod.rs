@@ -1,9 +1,21 @@
-//! The queries of snapshots, the merging of a chunk with concurrent changes, and requests. Uses
-//! `catalog`, `delivery` and `schema`; `engine` runs the steps.
+//! Reads tables between transactions, one chunk at a time and without locks. Uses `changes`,
+//! `tracking`, `catalog` and `output`.
+//!
+//! Each chunk is delivered as of the stream's position. In a first snapshot, the changes of keys that
+//! are still to be read are left out, so that a row arrives either as read or as inserted. That needs
+//! keys that can be compared here. Otherwise all changes flow from the table's first record on.
+//!
+//! `schedule` and `chunk` make the decisions, `step` and `read` do the I/O, and `batch` writes the
+//! records.
 
+mod batch;
 mod chunk;
 mod query;
+mod read;
 pub(crate) mod request;
+mod schedule;
+mod step;
 
-pub(crate) use chunk::{OwnedRow, Window, key_of, sort_key};
-pub(crate) use query::{Order, select, selected_row};
+pub(crate) use query::Order;
+pub(crate) use schedule::Schedule;
+pub(crate) use step::Step;

@@ -1,12 +1,13 @@
 //! Builds the query of a chunk, and reads its rows.
 
-use highwater_cdc::schema::ColumnSchema;
+use highwater_database::Engine;
 use highwater_database::mysql::fields;
 use highwater_database::mysql::reader::Parsed;
 
-use super::OwnedRow;
 use crate::binlog::rows::Field;
-use crate::name::{TableName, literal, quoted};
+use crate::changes::OwnedRow;
+use crate::name::TableName;
+use crate::output::Shape;
 use crate::schema::{Column, Definition, Kind, Layout};
 
 /// The extent to which a table's key can order its rows for a chunked snapshot.
@@ -37,7 +38,9 @@ impl Order {
             | Kind::Inet4
             | Kind::Inet6 => Self::Server,
             // Such a label does not tell its index.
-            Kind::Enum(labels) if labels.iter().all(|it| !it.is_empty() && !it.contains('?')) => {
+            Kind::Enum(labels)
+                if labels.iter().all(|label| !label.is_empty() && !label.contains('?')) =>
+            {
                 Self::Server
             }
             _ => Self::None,
@@ -49,59 +52,70 @@ impl Order {
 /// Returns an SQL literal that compares with the column in the order of its index.
 fn key_literal(column: &Column, text: &str) -> String {
     let only = |text: &str, is_valid: fn(char) -> bool| {
-        text.chars().filter(|it| is_valid(*it)).collect::<String>()
+        text.chars().filter(|letter| is_valid(*letter)).collect::<String>()
     };
     match &column.kind {
         Kind::Int { .. } | Kind::Year | Kind::Decimal { .. } => {
-            only(text, |it| matches!(it, '0'..='9' | '-' | '.'))
+            only(text, |letter| matches!(letter, '0'..='9' | '-' | '.'))
         }
-        Kind::Binary(_) => format!("X'{}'", only(text, |it| it.is_ascii_hexdigit())),
+        Kind::Binary(_) => format!("X'{}'", only(text, |letter| letter.is_ascii_hexdigit())),
         Kind::Enum(labels) => {
-            labels.iter().position(|it| it == text).map_or(0, |at| at + 1).to_string()
+            labels.iter().position(|label| label == text).map_or(0, |at| at + 1).to_string()
         }
-        Kind::Timestamp(_) => literal(text.trim_end_matches("+00")),
-        _ => literal(text),
+        Kind::Timestamp(_) => Engine::MySql.literal(text.trim_end_matches("+00")),
+        _ => Engine::MySql.literal(text),
     }
 }
 
-/// Returns the query for the rows that meet `condition`. With `chunk`, it returns at most that many
-/// rows after that key. Columns that records leave out are not read.
-pub(crate) fn select(
-    (name, definition): (&TableName, &Definition),
-    (columns, record_key): &(Vec<ColumnSchema>, Vec<usize>),
+/// Returns the query for the rows that meet `condition`. Columns that records leave out are not read.
+pub(super) fn select(
+    name: &TableName,
+    definition: &Definition,
+    shape: &Shape<'_>,
     condition: Option<&str>,
-    chunk: Option<(Option<&[String]>, usize)>,
 ) -> String {
     let key = definition.key_indexes();
     let expression = |(index, column): (usize, &Column)| match column.kind {
-        _ if columns[index].is_excluded
+        _ if shape.columns[index].is_excluded
             && !key.contains(&index)
-            && !record_key.contains(&index) =>
+            && !shape.key.contains(&index) =>
         {
             "NULL".to_owned()
         }
         // The server prints a FLOAT with six digits, and a DOUBLE(M,D) with D.
-        Kind::Double => format!("{} * 1e0", quoted(&column.name)),
+        Kind::Double => format!("{} * 1e0", Engine::MySql.quoted(&column.name)),
         // MariaDB prints -0 as 0. The smallest double becomes -0 again.
         Kind::Float => {
-            format!("IF({0} = 0 AND ATAN2({0}, -1) < 0, -5e-324, {0} * 1e0)", quoted(&column.name))
+            format!(
+                "IF({0} = 0 AND ATAN2({0}, -1) < 0, -5e-324, {0} * 1e0)",
+                Engine::MySql.quoted(&column.name)
+            )
         }
-        _ => quoted(&column.name),
+        _ => Engine::MySql.quoted(&column.name),
     };
     let list: Vec<String> = definition.columns.iter().enumerate().map(expression).collect();
-    let mut sql = format!(
+    format!(
         "SELECT {} FROM {} WHERE ({})",
         list.join(", "),
         name.sql(),
         condition.unwrap_or("TRUE")
-    );
-    let Some((after, limit)) = chunk else { return sql };
+    )
+}
+
+/// Limits the query `sql` to the first `limit` rows after a key.
+pub(super) fn select_chunk(
+    mut sql: String,
+    definition: &Definition,
+    after: Option<&[String]>,
+    limit: usize,
+) -> String {
+    let key = definition.key_indexes();
     // The server uses no index for a comparison of rows.
     let parts =
         key.iter().map(|index| &definition.columns[*index]).zip(after.unwrap_or_default()).rev();
     let later =
         parts.fold(None, |rest: Option<String>, (column, text)| {
-            let (name, value) = (quoted(&column.name), key_literal(column, text));
+            let (name, value) = (Engine::MySql.quoted(&column.name), key_literal(column, text));
             let greater = match (&column.kind, value.parse::<usize>()) {
                 // The index of an ENUM serves only equality.
                 (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
@@ -113,7 +127,8 @@ pub(crate) fn select(
             }))
         });
     sql.extend(later.map(|later| format!(" AND ({later})")));
-    let order: Vec<String> = definition.key.iter().map(|it| quoted(it)).collect();
+    let order: Vec<String> =
+        definition.key.iter().map(|column| Engine::MySql.quoted(column)).collect();
     format!("{sql} ORDER BY {} LIMIT {limit}", order.join(", "))
 }
 

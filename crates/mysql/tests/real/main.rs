@@ -14,6 +14,7 @@
 mod conformance;
 mod convergence;
 mod gtid_mode;
+mod identity;
 mod login;
 mod mariadb_only;
 mod mysql_only;

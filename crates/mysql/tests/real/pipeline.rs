@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::decode::DedupState;
@@ -243,6 +242,14 @@ impl Pipeline {
         self.until(|it| place(it.offset()).is_some_and(|at| at >= end)).await
     }
 
+    /// Requests a barrier, and polls until the task has passed it.
+    pub(crate) async fn barrier(&mut self) {
+        self.poll().await.unwrap();
+        assert!(self.task.as_mut().unwrap().request_barrier());
+        let has_passed = |pipeline: &Self| pipeline.task.as_ref().unwrap().has_passed_barrier();
+        self.until(has_passed).await.unwrap();
+    }
+
     /// Returns the error that stops the task.
     pub(crate) async fn failure(&mut self) -> ConnectorError {
         self.sync().await.expect_err("the task should have stopped")
@@ -282,6 +289,7 @@ impl Pipeline {
             };
             let mut event = json(&record.value);
             (event["key"], event["count"]) = (json(&record.key), hw.count.into());
+            event["version"] = hw.table_version.into();
             event["table"] =
                 event["source"]["table"].as_str().or(record.topic.rsplit('.').next()).into();
             Some(event)

@@ -153,6 +153,8 @@ async fn a_moved_offset_is_checked_and_forgets_old_definitions() {
     }
     edit(&mut pipeline, &[("pos", end.into())], true).await.unwrap();
     pipeline.sync().await.unwrap();
-    assert_eq!(pipeline.changes(), ["c t {id:2,b:2}"]);
+    // The rename was skipped, so nothing proves that consumers have the values of `b`.
+    let expected = ["ddl t", "c t {id:2,b:2}", "r t {id:1,b:1}", "r t {id:2,b:2}"];
+    assert_eq!(pipeline.changes(), expected);
     edit(&mut pipeline, &[("pos", end.into())], false).await.unwrap();
 }

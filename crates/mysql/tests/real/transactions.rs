@@ -134,7 +134,7 @@ async fn a_write_in_statement_format_stops_only_for_a_captured_table() {
     assert_eq!(pipeline.failure().await.code, code::STATEMENT_LOGGED);
     pipeline.set("table.change.handling.mode", "snapshot");
     pipeline.sync().await.unwrap();
-    assert_eq!(pipeline.changes(), ["r t {id:1,v:old}", "r t {id:1,v:new}"]);
+    assert_eq!(pipeline.changes(), ["r t {id:1,v:old}", "gap t", "r t {id:1,v:new}"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

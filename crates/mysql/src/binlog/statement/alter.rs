@@ -1,0 +1,356 @@
+//! Reads the clauses of `ALTER TABLE` and the column list of `CREATE TABLE`.
+
+use super::Effect;
+use super::lexer::{Token, names_in};
+use super::parser::Parser;
+use crate::name::TableName;
+
+/// The bits of `STRICT_TRANS_TABLES` and `STRICT_ALL_TABLES` in `sql_mode`.
+const STRICT: u64 = 3 << 21;
+
+/// The reserved words that begin an index or a constraint instead of a column.
+const NOT_COLUMNS: &str = "INDEX KEY FULLTEXT SPATIAL FOREIGN CHECK PARTITION";
+
+/// The changes that one statement makes to a table's columns and key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Alteration {
+    pub(crate) edits: Vec<ColumnEdit>,
+    /// The columns of the new primary key. The list is empty if the key is dropped.
+    pub(crate) primary_key: Option<Vec<String>>,
+    /// Whether a unique key may be added or dropped. The server can use one as the primary key.
+    pub(crate) changes_unique_keys: bool,
+    /// Whether all text columns get another character set.
+    pub(crate) converts_text: bool,
+    /// Whether the row format changes in a way that `edits` does not describe.
+    pub(crate) is_opaque: bool,
+    /// Whether the statement ran in strict mode. Otherwise values that do not fit are replaced.
+    pub(crate) is_strict: bool,
+}
+
+impl Alteration {
+    /// Returns true if the statement leaves the columns and the primary key as they are.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.edits.is_empty()
+            && self.primary_key.is_none()
+            && !self.converts_text
+            && !self.is_opaque
+    }
+}
+
+/// One clause about a column. `is_conditional` stands for MariaDB's `IF [NOT] EXISTS`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum ColumnEdit {
+    Add {
+        name: String,
+        spec: ColumnSpec,
+        is_conditional: bool,
+    },
+    Drop {
+        name: String,
+        is_conditional: bool,
+    },
+    /// `CHANGE` or `MODIFY`, or `RENAME COLUMN`, which has no `spec`.
+    Change {
+        from: String,
+        to: String,
+        spec: Option<ColumnSpec>,
+        is_conditional: bool,
+    },
+}
+
+/// The part of a column's definition that follows its name.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ColumnSpec {
+    /// The first word of the type, in lower case.
+    pub(crate) type_name: String,
+    /// The numbers or labels in parentheses after the type's name.
+    pub(crate) arguments: Vec<String>,
+    pub(crate) is_unsigned: bool,
+    /// `None` if the statement says neither `NULL` nor `NOT NULL`.
+    pub(crate) is_nullable: Option<bool>,
+    pub(crate) is_auto_increment: bool,
+    pub(crate) placement: Option<Placement>,
+    /// The names in the expression of a generated column.
+    pub(crate) inputs: Vec<String>,
+    has_default: bool,
+    is_generated: bool,
+}
+
+/// The place to which a clause moves a column.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Placement {
+    First,
+    After(String),
+}
+
+/// The result of the clauses that have been read so far.
+#[derive(Default)]
+struct Clauses {
+    alteration: Alteration,
+    replaces_rows: bool,
+    new_name: Option<TableName>,
+}
+
+impl<'a> Parser<'a> {
+    pub(super) fn alter(&mut self) -> Option<()> {
+        self.eat("ONLINE");
+        let ignores = self.eat("IGNORE");
+        self.eat("ONLINE");
+        self.eat("TABLE").then_some(())?;
+        self.skip("IF EXISTS");
+        let table = self.table()?;
+        if !self.eat("NOWAIT") && self.eat("WAIT") {
+            self.lexer.next();
+        }
+        let mut clauses = Clauses { replaces_rows: ignores, ..Clauses::default() };
+        clauses.alteration.is_strict = self.lexer.sql_mode & STRICT != 0;
+        loop {
+            clauses.alteration.is_opaque |= self.clause(&mut clauses).is_none();
+            if !self.seek(",") {
+                break;
+            }
+        }
+        let Clauses { alteration, replaces_rows, new_name } = clauses;
+        self.effects.push((table.clone(), Effect::Alter(alteration)));
+        self.effects.extend(replaces_rows.then(|| (table.clone(), Effect::ReplaceRows)));
+        let new_name = new_name.filter(|name| *name != table);
+        self.effects.extend(new_name.map(|name| (table, Effect::RenameTo(name))));
+        Some(())
+    }
+
+    /// Reads the columns and keys of `CREATE TABLE`. Returns `None` if they are not listed.
+    pub(super) fn column_list(&mut self) -> Option<Alteration> {
+        let mut clauses = Clauses::default();
+        clauses.alteration.is_opaque = self.mentions("VERSIONING");
+        (self.eat("(") && !self.eat("LIKE")).then_some(())?;
+        self.elements(&mut clauses, false)?;
+        Some(clauses.alteration)
+    }
+
+    /// Reads one clause. Returns `None` if it concerns columns and is not understood.
+    fn clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+        if self.eat("ADD") {
+            self.eat("COLUMN");
+            let is_conditional = self.eat_phrase("IF NOT EXISTS");
+            match self.eat("(") {
+                true => self.elements(clauses, is_conditional)?,
+                false => self.element(clauses, is_conditional)?,
+            }
+        } else if self.eat("DROP") {
+            self.drop_clause(clauses)?;
+        } else if self.eat("CHANGE") {
+            let (from, is_conditional) = self.existing_column()?;
+            let to = self.identifier()?;
+            self.change(clauses, from, to, is_conditional)?;
+        } else if self.eat("MODIFY") {
+            let (name, is_conditional) = self.existing_column()?;
+            self.change(clauses, name.clone(), name, is_conditional)?;
+        } else if self.eat_phrase("RENAME COLUMN") {
+            let (from, is_conditional) = self.existing_column()?;
+            let to = self.eat("TO").then(|| self.identifier())??;
+            let edit = ColumnEdit::Change { from, to, spec: None, is_conditional };
+            clauses.alteration.edits.push(edit);
+        } else if self.eat("RENAME") {
+            if !self.eat("INDEX KEY") {
+                self.eat("TO AS");
+                clauses.new_name = self.table();
+            }
+        } else if self.eat("ALTER") {
+            // The default of a column that the same statement adds fills the existing rows.
+            let (altered, _) = self.existing_column()?;
+            clauses.replaces_rows |= clauses.alteration.edits.iter().any(|edit| {
+                matches!(edit, ColumnEdit::Add { name, .. } if name.eq_ignore_ascii_case(&altered))
+            });
+        } else if self.eat_phrase("CONVERT TO") {
+            clauses.alteration.converts_text = true;
+        } else {
+            self.storage_clause(clauses)?;
+        }
+        Some(())
+    }
+
+    fn drop_clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+        if self.eat("PARTITION") {
+            clauses.replaces_rows = true;
+        } else if self.eat("PRIMARY") {
+            clauses.alteration.primary_key.get_or_insert_default();
+        } else if self.eat_phrase("SYSTEM VERSIONING") || self.eat_phrase("PERIOD FOR") {
+            return None;
+        } else if self.eat("INDEX KEY CONSTRAINT") {
+            clauses.alteration.changes_unique_keys = true;
+        } else if !self.eat(NOT_COLUMNS) {
+            let (name, is_conditional) = self.existing_column()?;
+            clauses.alteration.edits.push(ColumnEdit::Drop { name, is_conditional });
+        }
+        Some(())
+    }
+
+    /// Reads a clause about partitions, tablespaces or table options.
+    fn storage_clause(&mut self, clauses: &mut Clauses) -> Option<()> {
+        if self.eat("TRUNCATE DISCARD IMPORT REPAIR") {
+            clauses.replaces_rows = true;
+        } else if self.eat("REORGANIZE") {
+            // Rows whose value is in none of the new lists are deleted without an error.
+            clauses.replaces_rows |= self.mentions("IN");
+        } else if self.eat_phrase("CONVERT TABLE") {
+            clauses.replaces_rows = true;
+            self.affect(Effect::Drop);
+        } else if self.eat("EXCHANGE CONVERT") && self.seek("TABLE") {
+            clauses.replaces_rows = true;
+            self.affect(Effect::ReplaceRows);
+        } else {
+            // Table options need no comma between them.
+            while let Some(token) = self.token_of_element() {
+                let is = |keyword: &str| match &token {
+                    Token::Word(word) => word.eq_ignore_ascii_case(keyword),
+                    Token::Quoted(text) | Token::Literal(text) => {
+                        text.eq_ignore_ascii_case(keyword)
+                    }
+                    Token::Symbol(_) => false,
+                };
+                clauses.replaces_rows |= is("BLACKHOLE");
+                (!is("VERSIONING")).then_some(())?;
+            }
+        }
+        Some(())
+    }
+
+    /// Reads the name of a column, and whether `IF EXISTS` precedes it.
+    fn existing_column(&mut self) -> Option<(String, bool)> {
+        self.eat("COLUMN");
+        let is_conditional = self.eat_phrase("IF EXISTS");
+        Some((self.identifier()?, is_conditional))
+    }
+
+    fn change(
+        &mut self,
+        clauses: &mut Clauses,
+        from: String,
+        to: String,
+        is_conditional: bool,
+    ) -> Option<()> {
+        let spec = self.column_spec(&to, &mut clauses.alteration)?;
+        clauses.replaces_rows |= spec.is_generated;
+        let edit = ColumnEdit::Change { from, to, spec: Some(spec), is_conditional };
+        clauses.alteration.edits.push(edit);
+        Some(())
+    }
+
+    /// Reads columns and keys up to and including the closing parenthesis.
+    fn elements(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
+        loop {
+            self.element(clauses, is_conditional)?;
+            if !self.seek(",") {
+                return Some(());
+            }
+        }
+    }
+
+    /// Reads a new column, index or constraint.
+    fn element(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
+        let alteration = &mut clauses.alteration;
+        let is_constraint = self.eat("CONSTRAINT");
+        if is_constraint {
+            self.eat_phrase("IF NOT EXISTS");
+            let before = self.lexer.clone();
+            match self.eat("PRIMARY UNIQUE FOREIGN CHECK") {
+                true => self.lexer = before,
+                false => drop(self.identifier()),
+            }
+        }
+        if self.eat("PRIMARY") {
+            alteration.primary_key = Some(self.key_columns()?);
+        } else if self.eat("UNIQUE") {
+            alteration.changes_unique_keys = true;
+        } else if self.eat_phrase("SYSTEM VERSIONING") || self.eat_phrase("PERIOD FOR") {
+            return None;
+        } else if !is_constraint
+            && !self.eat(NOT_COLUMNS)
+            && !self.eat_phrase("VECTOR INDEX")
+            && !self.eat_phrase("VECTOR KEY")
+        {
+            let name = self.identifier()?;
+            let spec = self.column_spec(&name, alteration)?;
+            clauses.replaces_rows |= spec.has_default
+                || spec.is_generated
+                || spec.is_auto_increment
+                || spec.is_nullable == Some(false);
+            alteration.edits.push(ColumnEdit::Add { name, spec, is_conditional });
+        }
+        Some(())
+    }
+
+    fn key_columns(&mut self) -> Option<Vec<String>> {
+        self.seek("(").then_some(())?;
+        let mut names = vec![self.identifier()?];
+        while self.seek(",") {
+            names.push(self.identifier()?);
+        }
+        Some(names)
+    }
+
+    /// Reads the type and the attributes of the column `name`. Its keys are added to `alteration`.
+    fn column_spec(&mut self, name: &str, alteration: &mut Alteration) -> Option<ColumnSpec> {
+        let type_name = self.identifier()?.to_ascii_lowercase();
+        let mut spec = ColumnSpec { type_name, ..ColumnSpec::default() };
+        self.eat("PRECISION");
+        if self.eat("(") {
+            while !self.eat(")") {
+                match self.lexer.next()? {
+                    Token::Word(number) => spec.arguments.push(number.to_owned()),
+                    Token::Literal(label) | Token::Quoted(label) => spec.arguments.push(label),
+                    Token::Symbol(_) => {}
+                }
+            }
+        }
+        let mut is_serial = spec.type_name == "serial";
+        while let Some(token) = self.token_of_element() {
+            let Token::Word(word) = token else { continue };
+            match word.to_ascii_lowercase().as_str() {
+                "unsigned" | "zerofill" => spec.is_unsigned = true,
+                "not" if self.eat("NULL") => spec.is_nullable = Some(false),
+                "null" => spec.is_nullable = Some(true),
+                "default" => spec.has_default |= !self.eat("NULL"),
+                "as" => {
+                    let text = self.lexer.rest;
+                    self.token_of_element();
+                    spec.inputs = names_in(&text[..text.len() - self.lexer.rest.len()]);
+                    spec.is_generated = true;
+                }
+                "auto_increment" => spec.is_auto_increment = true,
+                "serial" => is_serial = true,
+                "unique" => {
+                    self.eat("KEY");
+                    alteration.changes_unique_keys = true;
+                }
+                "key" => {
+                    spec.is_nullable = Some(false);
+                    alteration.primary_key = Some(vec![name.to_owned()]);
+                }
+                "first" => spec.placement = Some(Placement::First),
+                "after" => spec.placement = Some(Placement::After(self.identifier()?)),
+                "references" => drop(self.table()),
+                // The action of a foreign key, or the character set.
+                "set" => drop(self.lexer.next()),
+                "partition" => break,
+                _ => {}
+            }
+        }
+        spec.is_auto_increment |= is_serial;
+        alteration.changes_unique_keys |= is_serial;
+        Some(spec)
+    }
+
+    /// Returns the next token of a list's element, and skips anything in parentheses. Returns `None`
+    /// before the comma or parenthesis that ends the element.
+    fn token_of_element(&mut self) -> Option<Token<'a>> {
+        if matches!(self.lexer.clone().next()?, Token::Symbol(',' | ')')) {
+            return None;
+        }
+        let token = self.lexer.next()?;
+        if token == Token::Symbol('(') {
+            self.seek(")");
+        }
+        Some(token)
+    }
+}

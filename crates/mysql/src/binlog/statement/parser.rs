@@ -1,0 +1,204 @@
+//! Finds the verb of a statement and the tables that it names.
+
+use super::lexer::{Lexer, Token};
+use super::{Alteration, Effect};
+use crate::name::TableName;
+
+fn is_among(word: &str, choices: &str) -> bool {
+    choices.split(' ').any(|choice| choice.eq_ignore_ascii_case(word))
+}
+
+pub(super) struct Parser<'a> {
+    pub(super) lexer: Lexer<'a>,
+    pub(super) database: &'a str,
+    /// Whether `lower_case_table_names` is set.
+    pub(super) folds_case: bool,
+    pub(super) effects: Vec<(TableName, Effect)>,
+}
+
+impl Parser<'_> {
+    /// Consumes the next token if it is one of these keywords, separated by spaces, or this symbol.
+    pub(super) fn eat(&mut self, choices: &str) -> bool {
+        let mut ahead = self.lexer.clone();
+        let is_match = match ahead.next() {
+            Some(Token::Word(word)) => is_among(word, choices),
+            Some(Token::Symbol(symbol)) => choices.chars().eq([symbol]),
+            _ => false,
+        };
+        if is_match {
+            self.lexer = ahead;
+        }
+        is_match
+    }
+
+    /// Consumes these keywords if all of them come next, in this order.
+    pub(super) fn eat_phrase(&mut self, phrase: &str) -> bool {
+        let before = self.lexer.clone();
+        let is_match = phrase.split(' ').all(|word| self.eat(word));
+        if !is_match {
+            self.lexer = before;
+        }
+        is_match
+    }
+
+    /// Returns true if the rest of the statement has one of these keywords.
+    pub(super) fn mentions(&self, choices: &str) -> bool {
+        self.lexer
+            .clone()
+            .any(|token| matches!(token, Token::Word(word) if is_among(word, choices)))
+    }
+
+    /// Consumes consecutive keywords from `choices`. Returns true if there was at least one.
+    pub(super) fn skip(&mut self, choices: &str) -> bool {
+        std::iter::from_fn(|| self.eat(choices).then_some(())).count() > 0
+    }
+
+    /// Consumes tokens up to and including a keyword from `choices` outside parentheses. Returns
+    /// false at the end of the text or of the enclosing parentheses.
+    pub(super) fn seek(&mut self, choices: &str) -> bool {
+        let mut depth = 0_usize;
+        while depth > 0 || !self.eat(choices) {
+            match self.lexer.next() {
+                Some(Token::Symbol('(')) => depth += 1,
+                Some(Token::Symbol(')')) if depth > 0 => depth -= 1,
+                Some(Token::Symbol(')')) | None => return false,
+                _ => {}
+            }
+        }
+        true
+    }
+
+    pub(super) fn identifier(&mut self) -> Option<String> {
+        match self.lexer.next()? {
+            Token::Word(word) => Some(word.to_owned()),
+            Token::Quoted(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    fn named(&self, database: &str, table: &str) -> TableName {
+        TableName::new(database, table).folded(self.folds_case)
+    }
+
+    pub(super) fn table(&mut self) -> Option<TableName> {
+        let first = self.identifier()?;
+        if !self.eat(".") {
+            return Some(self.named(self.database, &first));
+        }
+        Some(match self.identifier() {
+            Some(table) => self.named(&first, &table),
+            // `DELETE t.* FROM`
+            None => self.named(self.database, &first),
+        })
+    }
+
+    /// Reads a table name and records an effect on it.
+    pub(super) fn affect(&mut self, effect: Effect) -> Option<TableName> {
+        let table = self.table()?;
+        self.effects.push((table.clone(), effect));
+        Some(table)
+    }
+
+    pub(super) fn statement(&mut self) -> Option<()> {
+        if self.eat("SET") && !(self.eat("STATEMENT") && self.seek("FOR")) {
+            return None;
+        }
+        if self.eat("WITH") {
+            self.writes("SET WHERE");
+        } else if self.eat("CREATE") {
+            self.create()?;
+        } else if self.eat("ALTER") {
+            self.alter()?;
+        } else if self.eat("DROP") {
+            self.drop()?;
+        } else if self.eat("RENAME") && self.eat("TABLE TABLES") {
+            self.skip("IF EXISTS");
+            loop {
+                let from = self.table().filter(|_| self.seek("TO"))?;
+                let to = self.table()?;
+                self.effects.push((from, Effect::RenameTo(to)));
+                self.eat(",").then_some(())?;
+            }
+        } else if self.eat("TRUNCATE") {
+            self.eat("TABLE");
+            self.affect(Effect::Truncate);
+        } else if self.eat("INSERT REPLACE") {
+            self.skip("LOW_PRIORITY DELAYED HIGH_PRIORITY IGNORE INTO");
+            self.affect(Effect::Write);
+        } else if self.eat("LOAD") && self.seek("TABLE") {
+            self.affect(Effect::Write);
+        } else if self.eat("UPDATE") {
+            self.writes("SET");
+        } else if self.eat("DELETE") {
+            self.writes("WHERE ORDER LIMIT RETURNING");
+        } else if self.eat("SELECT DO CALL") {
+            self.affect(Effect::Call);
+        }
+        Some(())
+    }
+
+    /// Records a write to every name before one of the keywords in `end`, assuming that each name
+    /// is a table.
+    fn writes(&mut self, end: &str) {
+        const KEYWORDS: &str = "UPDATE DELETE FROM USING LOW_PRIORITY QUICK IGNORE JOIN INNER LEFT RIGHT CROSS \
+                                OUTER ON AS AND OR PARTITION SELECT";
+        let mut depth = 0_usize;
+        while self.lexer.clone().next().is_some() && (depth > 0 || !self.eat(end)) {
+            if self.eat("(") {
+                depth += 1;
+            } else if self.eat(")") {
+                depth = depth.saturating_sub(1);
+            } else if !self.eat(KEYWORDS) {
+                self.affect(Effect::Write);
+            }
+        }
+    }
+
+    fn create(&mut self) -> Option<()> {
+        let replaces = self.skip("OR REPLACE");
+        if self.eat("DATABASE SCHEMA") && replaces {
+            return self.drop_database();
+        }
+        if self.seek_index(false) {
+            return Some(());
+        }
+        let is_sequence = self.eat("SEQUENCE");
+        (is_sequence || self.eat("TABLE")).then_some(())?;
+        let may_exist = self.skip("IF NOT EXISTS");
+        let table = self.table()?;
+        // In row format the server logs the definition without the SELECT.
+        let selects = self.mentions("SELECT");
+        let effect = match is_sequence {
+            true => Effect::CreateSequence,
+            false => Effect::Create { may_exist, columns: self.column_list().filter(|_| !selects) },
+        };
+        self.effects.push((table.clone(), effect));
+        self.effects.extend(selects.then_some((table, Effect::Write)));
+        Some(())
+    }
+
+    /// Handles `CREATE INDEX` and `DROP INDEX`, which can change the key of a table without a primary key.
+    fn seek_index(&mut self, is_drop: bool) -> bool {
+        self.skip("ONLINE OFFLINE FULLTEXT SPATIAL VECTOR");
+        let changes_unique_keys = self.eat("UNIQUE") || is_drop;
+        let alteration = Alteration { changes_unique_keys, ..Alteration::default() };
+        self.eat("INDEX") && self.seek("ON") && self.affect(Effect::Alter(alteration)).is_some()
+    }
+
+    fn drop_database(&mut self) -> Option<()> {
+        self.skip("IF EXISTS");
+        let database = self.identifier()?;
+        self.effects.push((self.named(&database, ""), Effect::DropDatabase));
+        Some(())
+    }
+
+    fn drop(&mut self) -> Option<()> {
+        if self.eat("DATABASE SCHEMA") {
+            return self.drop_database();
+        }
+        (!self.seek_index(true) && self.eat("TABLE TABLES SEQUENCE")).then_some(())?;
+        self.skip("IF EXISTS");
+        while self.affect(Effect::Drop).is_some() && self.eat(",") {}
+        Some(())
+    }
+}

@@ -1,0 +1,132 @@
+//! The query connection of a running task, and its lookups.
+
+use std::time::{Duration, Instant};
+
+use highwater_database::mysql::Connection;
+
+use super::dictionary::{listed_definition, load_charsets};
+use super::{DictionaryLookup, Lookahead, Outlook, log_end};
+use crate::binlog::charset::Charsets;
+use crate::binlog::event::Event;
+use crate::binlog::statement::Effect;
+use crate::binlog::table_map::{Storage, TableMap};
+use crate::client::Endpoint;
+use crate::error::Result;
+use crate::name::TableName;
+use crate::offset::{Location, Start};
+use crate::schema::{Definition, Layout};
+
+/// Idle time after which the connection is closed.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// Idle time after which the server may have closed a connection that a long step kept open.
+const EXPIRED: Duration = Duration::from_mins(1);
+
+struct Session {
+    connection: Connection,
+    last_use: Instant,
+}
+
+/// Answers questions about one server's tables and binary log.
+pub(crate) struct Catalog {
+    pub(crate) endpoint: Endpoint,
+    session: Option<Session>,
+    lookahead: Lookahead,
+}
+
+impl Catalog {
+    pub(crate) async fn new(endpoint: Endpoint, connection: &mut Connection) -> Result<Self> {
+        let mut lookahead = Lookahead::default();
+        load_charsets(connection, &mut lookahead.charsets, Vec::new()).await?;
+        Ok(Self { endpoint, session: None, lookahead })
+    }
+
+    /// Returns the connection, and opens it if necessary.
+    pub(crate) async fn session(&mut self) -> Result<&mut Connection> {
+        open(&mut self.session, &self.endpoint).await
+    }
+
+    pub(crate) fn close_if_idle(&mut self) {
+        self.session.take_if(|session| session.last_use.elapsed() > IDLE);
+    }
+
+    pub(crate) async fn log_end(&mut self) -> Result<Location> {
+        log_end(self.session().await?).await
+    }
+
+    /// Lists the tables and sequences that the user can see.
+    pub(crate) async fn tables(&mut self) -> Result<Vec<TableName>> {
+        let folds_case = self.endpoint.folds_case;
+        let tables = super::tables(self.session().await?, folds_case).await?;
+        Ok(tables.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Reads a table's present definition without waiting for locks.
+    pub(crate) async fn listed(&mut self, name: &TableName) -> Result<DictionaryLookup> {
+        listed_definition(self.session().await?, name).await
+    }
+
+    /// Looks up the table that had this name at `start`. Returns `None` if it has been dropped.
+    pub(crate) async fn outlook(
+        &mut self,
+        name: &TableName,
+        start: &Start,
+    ) -> Result<Option<Outlook>> {
+        let session = open(&mut self.session, &self.endpoint).await?;
+        self.lookahead.outlook(&self.endpoint, session, name, start).await
+    }
+
+    /// Returns true if a statement that [`Self::outlook`] has read may have created the table.
+    pub(crate) fn may_be_created(&self, name: &TableName) -> bool {
+        self.lookahead.may_be_created(name)
+    }
+
+    /// Returns the text and the effects of a query event, or `None` for another event.
+    pub(crate) async fn statement(
+        &mut self,
+        event: &Event,
+        at: &Location,
+    ) -> Result<Option<(String, Vec<(TableName, Effect)>)>> {
+        self.lookahead.statement(&self.endpoint, event, at).await
+    }
+
+    pub(crate) const fn charsets(&self) -> &Charsets {
+        &self.lookahead.charsets
+    }
+
+    /// Loads the character sets that a table map names.
+    pub(crate) async fn load_collations(&mut self, map: &TableMap) -> Result<()> {
+        let names = map.columns.iter().filter_map(|column| self.charsets().name(column.collation?));
+        self.load_charsets(names.map(str::to_owned).collect()).await
+    }
+
+    /// Prepares the decoding of rows. `storage` is empty for the rows of a query.
+    pub(crate) async fn layout(
+        &mut self,
+        definition: Definition,
+        storage: Vec<Storage>,
+    ) -> Result<Layout> {
+        let names = definition.columns.iter().map(|column| column.charset.clone());
+        self.load_charsets(names.collect()).await?;
+        Ok(Layout::new(definition, storage, self.charsets()))
+    }
+
+    async fn load_charsets(&mut self, names: Vec<String>) -> Result<()> {
+        if names.iter().all(|name| self.charsets().get(name).is_some()) {
+            return Ok(());
+        }
+        let session = open(&mut self.session, &self.endpoint).await?;
+        load_charsets(session, &mut self.lookahead.charsets, names).await
+    }
+}
+
+async fn open<'s>(
+    slot: &'s mut Option<Session>,
+    endpoint: &Endpoint,
+) -> Result<&'s mut Connection> {
+    let connection = match slot.take().filter(|session| session.last_use.elapsed() < EXPIRED) {
+        Some(session) => session.connection,
+        None => endpoint.reader().await?,
+    };
+    Ok(&mut slot.insert(Session { connection, last_use: Instant::now() }).connection)
+}

@@ -1,0 +1,83 @@
+//! Reads the binary log, and turns its committed transactions into records. Uses `client`, `binlog`,
+//! `tracking` and `output`.
+//!
+//! A restart must number each transaction's events as before. So whatever changes the state of the
+//! tables, and cannot be derived from the log again, is stored before any further record is written.
+
+mod progress;
+mod transaction;
+mod window;
+mod xa;
+
+use std::time::Duration;
+
+use crate::binlog::transaction::{Step, Transaction};
+use crate::client::Dump;
+use crate::error::Result;
+use crate::output::Open;
+use crate::source::Context;
+use crate::tracking::Tracker;
+pub(crate) use progress::Progress;
+use transaction::Delivery;
+pub(crate) use window::{OwnedRow, Window, key_of, sort_key};
+
+/// The stream of transactions from one server.
+pub(crate) struct LogReader {
+    dump: Dump,
+    prepared: xa::Prepared,
+    pub(crate) progress: Progress,
+    /// The changes of the table whose snapshot chunk is being read.
+    pub(crate) window: Option<Window>,
+    /// Whether a transaction was read since the status was last reported.
+    pub(crate) is_busy: bool,
+}
+
+impl LogReader {
+    pub(crate) fn new(dump: Dump, progress: Progress) -> Self {
+        Self { dump, prepared: xa::Prepared::default(), progress, window: None, is_busy: false }
+    }
+
+    /// Handles one transaction or one event between transactions. Returns false if none has arrived.
+    pub(crate) async fn step(&mut self, cx: &mut Context, tracker: &mut Tracker) -> Result<bool> {
+        match self.dump.buffered_step()? {
+            Some(Step::Ended(transaction)) => self.transaction(cx, tracker, *transaction).await?,
+            Some(Step::Between(earlier)) => {
+                if let Some(earlier) = earlier {
+                    self.progress.begin_file(&mut cx.offset, earlier);
+                }
+                self.progress.advance(&mut cx.offset, &self.dump.assembler);
+            }
+            Some(Step::Inside) | None => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Waits up to `limit` for more of the log.
+    pub(crate) async fn wait(&mut self, limit: Duration) -> Result<()> {
+        self.dump.wait(limit).await
+    }
+
+    async fn transaction(
+        &mut self,
+        cx: &mut Context,
+        tracker: &mut Tracker,
+        mut transaction: Transaction,
+    ) -> Result<()> {
+        let body = self.prepared.committed_body(&mut tracker.catalog, &mut transaction).await?;
+        let body = body.filter(|body| body.events.as_ref().is_none_or(|events| !events.is_empty()));
+        let mut open = None;
+        if let Some(body) = body {
+            let open = open.insert(Open::new(cx, &transaction, &body));
+            let window = self.window.as_mut();
+            Delivery { cx, tracker, window, open, maps: Vec::new() }.deliver(body).await?;
+        }
+        self.progress.commit(&mut cx.offset, &transaction);
+        self.progress.advance(&mut cx.offset, &self.dump.assembler);
+        self.is_busy = true;
+        self.window.iter_mut().for_each(|window| window.transactions += 1);
+        match open {
+            Some(open) => open.finish(cx).await,
+            None => Ok(()),
+        }
+    }
+}

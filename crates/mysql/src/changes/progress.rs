@@ -1,0 +1,64 @@
+//! Advances the offset as the log is read. No I/O.
+
+use crate::binlog::transaction::{Assembler, Transaction};
+use crate::offset::resume::ServerLog;
+use crate::offset::{Gtids, Location, Offset, Start};
+
+/// The stream's position, with the facts that the offset does not store.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// The location after the last whole transaction.
+    pub(crate) at: Location,
+    /// The GTIDs of the start and of every transaction since.
+    pub(crate) seen: Gtids,
+    /// The location up to which the server may skip transactions by GTID. An earlier location
+    /// cannot be used as a restart position.
+    skips_until: Option<Location>,
+    /// Whether the server gave every transaction a GTID when the task started.
+    has_gtids: bool,
+    /// The GTIDs before the current file, while the offset has none and the server may write none.
+    before_file: Option<Gtids>,
+}
+
+impl Progress {
+    pub(crate) fn new(at: Location, offset: &Offset, start: &Start, log: &ServerLog) -> Self {
+        Self {
+            at,
+            seen: offset.gtids.clone().unwrap_or_default(),
+            skips_until: matches!(start, Start::After(_)).then(|| log.end()),
+            has_gtids: log.gtids.is_some(),
+            before_file: None,
+        }
+    }
+
+    /// Notes the GTIDs that precede a new file.
+    pub(super) fn begin_file(&mut self, offset: &mut Offset, earlier: Gtids) {
+        if self.has_gtids || offset.gtids.is_some() {
+            offset.gtids.get_or_insert_default().merge(&earlier);
+        } else {
+            self.before_file = Some(earlier);
+        }
+    }
+
+    /// Adds a delivered transaction to the offset.
+    pub(super) fn commit(&mut self, offset: &mut Offset, transaction: &Transaction) {
+        if let Some(earlier) = self.before_file.take() {
+            offset.gtids = Some(earlier);
+        }
+        match (&transaction.gtid, &mut offset.gtids) {
+            (Some(gtid), Some(gtids)) => gtids.add(gtid),
+            // A start by GTID would not find this point again.
+            (_, gtids) => *gtids = None,
+        }
+        transaction.gtid.iter().for_each(|gtid| self.seen.add(gtid));
+        (offset.partial, offset.time) = (None, Some(transaction.time_us / 1_000_000));
+    }
+
+    /// Moves to the location of a dump that is between two transactions.
+    pub(super) fn advance(&mut self, offset: &mut Offset, dump: &Assembler) {
+        self.at = dump.at.clone();
+        self.skips_until.take_if(|until| self.at >= *until);
+        offset.location = self.skips_until.is_none().then(|| self.at.clone());
+        offset.file_created = dump.file_created;
+    }
+}

@@ -1,0 +1,234 @@
+//! Turns the events of a committed transaction into records.
+
+use std::sync::Arc;
+
+use highwater_cdc::debezium::Signal;
+use highwater_cdc::source::Command;
+use highwater_cdc::{Cell, Op};
+use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::mysql::reader::lossy;
+
+use super::{Window, key_of, sort_key};
+use crate::binlog::event::{Event, kind};
+use crate::binlog::rows::{Action, Field, Rows, table_id};
+use crate::binlog::table_map::MapHead;
+use crate::binlog::transaction::Body;
+use crate::error::{Result, code, connection, unreadable};
+use crate::name::TableName;
+use crate::offset::Start;
+use crate::offset::resume::skip_to;
+use crate::output::Open;
+use crate::schema::Layout;
+use crate::source::Context;
+use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker};
+
+/// The before and the after image of a row.
+type Images<'a> = [Option<&'a [Field<'a>]>; 2];
+
+/// The delivery of one transaction.
+pub(super) struct Delivery<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) tracker: &'a mut Tracker,
+    pub(super) window: Option<&'a mut Window>,
+    pub(super) open: &'a mut Open,
+    /// The captured tables, each with the number by which row events name it.
+    pub(super) maps: Vec<(u64, Arc<Mapped>)>,
+}
+
+impl Delivery<'_> {
+    pub(super) async fn deliver(mut self, mut body: Body) -> Result<()> {
+        if let Some(events) = body.events.take() {
+            for (number, event) in events {
+                self.event(&event, body.is_undone(number)).await?;
+            }
+            return Ok(());
+        }
+        // The transaction was too large to keep, so it is read again.
+        let start = Start::File(body.start.clone(), None);
+        let (mut again, mut number) =
+            (Box::pin(self.tracker.catalog.endpoint.scan(&start)).await?, 0);
+        while number < body.count {
+            let event = again.next_event().await?;
+            let event =
+                event.ok_or_else(|| connection("the binary log ended inside a transaction"))?;
+            if Body::counts(&event) {
+                self.event(&event, body.is_undone(number)).await?;
+                number += 1;
+            }
+        }
+        Ok(())
+    }
+
+    async fn event(&mut self, event: &Event, is_undone: bool) -> Result<()> {
+        match (event.kind, Action::of(event.kind)) {
+            // A rollback does not undo a statement on a table without transactions.
+            (kind::QUERY | kind::COMPRESSED_QUERY | kind::LOAD_QUERY, _) => {
+                Box::pin(self.tracker.statement(self.cx, self.open, event)).await?;
+            }
+            _ if is_undone => {}
+            (_, Some(action)) => self.rows(event, action)?,
+            (kind::TABLE_MAP, _) => {
+                let head =
+                    MapHead::read(&event.body).map_err(|why| unreadable(&self.open.start, why))?;
+                self.maps.retain(|(id, _)| *id != head.id);
+                let mapped = self.tracker.map(self.cx, self.open, &head, event).await?;
+                self.maps.extend(mapped.map(|mapped| (head.id, mapped)));
+            }
+            (kind::ROWS_QUERY | kind::ANNOTATE_ROWS, _) => {
+                let text = event.body.get(usize::from(event.kind == kind::ROWS_QUERY)..);
+                self.open.query = text.filter(|_| self.cx.settings.has_queries).map(lossy);
+            }
+            (other, _) => return Err(unknown_event(self.open, other)),
+        }
+        if self.cx.is_full() {
+            self.open.send(self.cx).await?;
+        }
+        Ok(())
+    }
+
+    fn rows(&mut self, event: &Event, action: Action) -> Result<()> {
+        let place = self.open.start.clone();
+        let malformed = |why| unreadable(&place, why);
+        let id = table_id(event).map_err(malformed)?;
+        let Some((_, mapped)) = self.maps.iter().find(|(number, _)| *number == id) else {
+            return Ok(());
+        };
+        let mapped = Arc::clone(mapped);
+        let layout = match &mapped.rows {
+            MappedRows::Decoded(layout) => layout,
+            MappedRows::Ignored => return Ok(()),
+            MappedRows::Unnamed { is_explained } => {
+                return self.tracker.unnamed_rows(
+                    self.cx,
+                    self.open,
+                    event,
+                    &mapped.name,
+                    *is_explained,
+                );
+            }
+        };
+        let reach = self.cx.jobs.job(&mapped.name).map(|job| job.cursor.reach.clone());
+        let is_signal =
+            action == Action::Insert && self.cx.settings.filter.is_signal_table(&mapped.name);
+        let rows = Rows::read(event, action).map_err(malformed)?;
+        let (mut reader, mut images, mut row) = (rows.images(), [Vec::new(), Vec::new()], 0);
+        while !reader.is_empty() {
+            rows.next(&layout.storage, &mut reader, &mut images).map_err(malformed)?;
+            let is_row = |image: &&[Field<'_>]| !image.is_empty() && !layout.is_history(image);
+            let mut change = images.each_ref().map(|image| Some(&image[..]).filter(is_row));
+            if let Some(reach) = &reach {
+                self.during_snapshot(&mapped.name, layout, change);
+                change = change.map(|image| image.filter(|image| is_reached(reach, layout, image)));
+            }
+            self.row(&mapped, layout, change, event, row)?;
+            if is_signal {
+                let [_, inserted] = &images;
+                self.signal(layout, inserted);
+            }
+            row += 1;
+        }
+        Ok(())
+    }
+
+    /// Applies a row of the signal table.
+    fn signal(&mut self, layout: &Layout, row: &[Field<'_>]) {
+        let text = |index| match row.get(index).map(|field| layout.owned(index, field)) {
+            Some(Field::Text(text)) => text,
+            _ => String::new(),
+        };
+        let signal = Signal::of_row(&text(0), &text(1), &text(2));
+        let command = Command::of_signal(signal, self.cx.shared(), &Captured(self.cx));
+        self.cx.jobs.apply(command);
+    }
+
+    fn during_snapshot(&mut self, name: &TableName, layout: &Layout, change: Images<'_>) {
+        if let Some(window) = self.window.as_mut().filter(|window| window.table == *name) {
+            window.add(layout, change);
+        }
+        // A row that moves out of the unread keys is never read, and a minimal image does not replace it.
+        let [Some(before), Some(after)] = change else { return };
+        if self.cx.jobs.job(name).is_some_and(|job| job.cursor.reach != Reach::Nothing)
+            && after.contains(&Field::Absent)
+            && key_of(layout, before) != key_of(layout, after)
+        {
+            let reason = "a key changed during the last snapshot, and its row was not logged whole";
+            // The job is appended, so that a table whose keys keep changing still completes a snapshot.
+            self.cx.jobs.change_table(name, |table| {
+                let condition = table.jobs.front().and_then(|job| job.condition.clone());
+                let job = Job { reason: Some(reason.to_owned()), condition, ..Job::default() };
+                table.jobs.extend((table.jobs.len() == 1).then_some(job));
+            });
+        }
+    }
+
+    #[inline]
+    fn row(
+        &mut self,
+        mapped: &Mapped,
+        layout: &Layout,
+        [before, after]: Images<'_>,
+        event: &Event,
+        row: u64,
+    ) -> Result<()> {
+        let skipped = self.cx.shared().skipped;
+        let is_skipped = match (before, after) {
+            (None, None) => true,
+            (None, Some(_)) => skipped.insert,
+            (Some(_), Some(_)) => skipped.update,
+            (Some(_), None) => skipped.delete,
+        };
+        if is_skipped {
+            return Ok(());
+        }
+        let table = if let Some(table) = mapped.table.get() {
+            table
+        } else {
+            let Self { cx, tracker, open, .. } = self;
+            let table =
+                tracker.table_for_rows(cx, open, event, &mapped.name, &layout.definition)?;
+            mapped.table.get_or_init(|| table)
+        };
+        let op = match (before, after) {
+            (Some(old), Some(new)) => Op::Update {
+                before: Some(table.image(layout, old, Cell::Absent)),
+                after: table.image(layout, new, Cell::Unchanged),
+                key_changed: table
+                    .schema
+                    .key_columns()
+                    .any(|(index, _)| old[index] != new[index] && old[index] != Field::Absent),
+            },
+            (Some(old), None) => Op::Delete(table.image(layout, old, Cell::Absent)),
+            (None, new) => {
+                Op::Create(table.image(layout, new.unwrap_or_default(), Cell::Unavailable))
+            }
+        };
+        self.open.emit(self.cx, table, op, event, row)
+    }
+}
+
+/// Returns true if changes of this row are delivered.
+fn is_reached(reach: &Reach, layout: &Layout, row: &[Field<'_>]) -> bool {
+    match reach {
+        Reach::Nothing => false,
+        Reach::All => true,
+        Reach::UpTo(last) => key_of(layout, row).is_none_or(|key| {
+            sort_key(&layout.definition, &key) <= sort_key(&layout.definition, last)
+        }),
+    }
+}
+
+fn unknown_event(open: &Open, kind: u8) -> ConnectorError {
+    let what = match kind {
+        kind::INCIDENT => "an incident: the server failed to log some changes".to_owned(),
+        _ => format!("an event of the unknown type {kind}, which may hold rows"),
+    };
+    ConnectorError::stop(
+        code::UNREADABLE,
+        ErrorKind::Data,
+        format!("the transaction at {} has {what}", open.start),
+        format!(
+            "skip the transaction, and then request a snapshot of the tables that it changed: {}",
+            skip_to(&open.end)
+        ),
+    )
+}

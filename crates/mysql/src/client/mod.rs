@@ -1,0 +1,65 @@
+//! Opens connections to one server, and reads its binary log. Uses `binlog` and `offset`.
+
+mod dump;
+
+use std::sync::Arc;
+
+use highwater_database::mysql::{Connection, Flavor};
+
+use crate::binlog::transaction::Wanted;
+use crate::error::Result;
+use crate::offset::Start;
+use crate::settings::Settings;
+pub(crate) use dump::Dump;
+
+/// One server, to which any number of connections can be opened.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) server: String,
+    pub(crate) flavor: Flavor,
+    pub(crate) folds_case: bool,
+}
+
+impl Endpoint {
+    /// Returns the server that `session` is connected to.
+    pub(crate) fn new(settings: &Arc<Settings>, session: &Connection, folds_case: bool) -> Self {
+        let (server, flavor) = (session.server.clone(), session.flavor);
+        Self { settings: Arc::clone(settings), server, flavor, folds_case }
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Connection> {
+        self.settings.login.connect_to(&self.server).await
+    }
+
+    /// Opens a connection for snapshots. It cannot write, and its queries have no time limit.
+    pub(crate) async fn reader(&self) -> Result<Connection> {
+        let mut reader = self.connect().await?;
+        reader.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
+        let limit =
+            if self.flavor == Flavor::MySql { "max_execution_time" } else { "max_statement_time" };
+        // An unfinished query makes DDL wait, and with it the application, so the server ends one that stalls.
+        reader
+            .query(&format!("SET {limit} = 0, net_write_timeout = 60, wait_timeout = 120"))
+            .await?;
+        Ok(reader)
+    }
+
+    /// Returns the filter for the rows of captured tables.
+    fn captured(&self) -> Wanted {
+        let (settings, folds_case) = (Arc::clone(&self.settings), self.folds_case);
+        Arc::new(move |name| settings.filter.matches(&name.clone().folded(folds_case)))
+    }
+
+    /// Opens a dump that waits for new transactions.
+    pub(crate) async fn follow(&self, start: &Start) -> Result<Dump> {
+        let id = self.settings.server_id.unwrap_or_else(|| rand::random_range(1 << 31..u32::MAX));
+        Dump::open(self, start, id, self.captured()).await
+    }
+
+    /// Opens a dump that stops at the end of the log. The dump uses server ID 0, which evicts no
+    /// other reader.
+    pub(crate) async fn scan(&self, start: &Start) -> Result<Dump> {
+        Dump::open(self, start, 0, Arc::new(|_| false)).await
+    }
+}

@@ -1,0 +1,74 @@
+//! Measures how much of the binary log the task has yet to read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::task::Background;
+use highwater_connector::Retry;
+use tokio::sync::watch;
+
+use crate::catalog::server_log;
+use crate::error::Result;
+use crate::offset::Location;
+use crate::settings::Settings;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Reads the sizes of the log's files in the background.
+pub(crate) struct Backlog {
+    /// The end of each file. Empty if the last measurement failed.
+    files: watch::Receiver<Vec<Location>>,
+    _work: Background<()>,
+}
+
+impl Backlog {
+    pub(super) fn start(settings: &Arc<Settings>, files: Vec<Location>) -> Self {
+        let ((report, files), settings) = (watch::channel(files), Arc::clone(settings));
+        let work = Background::spawn(async move {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                let files = measure(&settings).await;
+                // A rejected login is not repeated, because that could lock the account (rule R8).
+                let is_final = files.as_ref().is_err_and(|error| error.retry == Retry::Never);
+                report.send_replace(files.unwrap_or_default());
+                if is_final {
+                    break;
+                }
+            }
+        });
+        Self { files, _work: work }
+    }
+
+    /// Returns the bytes from `at` to the end of the log as it was last measured.
+    pub(crate) fn bytes_after(&self, at: &Location) -> Option<u64> {
+        bytes_after(&self.files.borrow(), at)
+    }
+}
+
+async fn measure(settings: &Settings) -> Result<Vec<Location>> {
+    Ok(server_log(&mut settings.login.connect().await?).await?.files)
+}
+
+fn bytes_after(ends: &[Location], at: &Location) -> Option<u64> {
+    let unread = |end: &Location| {
+        if end.file == at.file { end.offset.saturating_sub(at.offset) } else { end.offset }
+    };
+    (!ends.is_empty()).then(|| ends.iter().filter(|end| *end > at).map(unread).sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backlog_spans_files() {
+        let ends =
+            [("b.9", 500), ("b.10", 300), ("b.11", 70)].map(|(file, end)| Location::new(file, end));
+        let after = |file, offset| bytes_after(&ends, &Location::new(file, offset));
+        assert_eq!(
+            [after("b.9", 400), after("b.10", 300), after("b.12", 4)],
+            [470, 70, 0].map(Some)
+        );
+        assert_eq!(bytes_after(&[], &ends[0]), None);
+    }
+}

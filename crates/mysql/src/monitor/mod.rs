@@ -1,0 +1,123 @@
+//! Watches the server in the background, on connections of its own: the unread part of the log, the
+//! warnings of the preflight checks, and the heartbeat query. Uses `preflight` and `catalog`.
+
+mod backlog;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_cdc::source::Warnings;
+use highwater_cdc::task::Background;
+use highwater_connector::Retry;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::error::Result;
+use crate::offset::Location;
+use crate::preflight::{self, Occasion};
+use crate::settings::Settings;
+use backlog::Backlog;
+
+/// The shortest pause between two preflight checks, and the pause when no DDL asks for one.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
+const IDLE_PAUSE: Duration = Duration::from_secs(30);
+
+/// A check is followed by a pause this many times as long, so that it puts little load on a server
+/// with many tables. Without DDL, the factor applies twice.
+const PAUSE_FACTOR: u32 = 20;
+
+/// The minimum pause after the heartbeat query fails, so that a wrong password does not lock the
+/// account (rule R8).
+const ERROR_PAUSE: Duration = Duration::from_secs(30);
+
+/// The background work of a running task.
+pub(crate) struct Monitor {
+    pub(crate) backlog: Backlog,
+    findings: watch::Receiver<Vec<String>>,
+    ddl: Arc<Notify>,
+    heartbeat_failure: watch::Receiver<Option<String>>,
+    _work: Vec<Background<()>>,
+}
+
+impl Monitor {
+    /// Starts from the ends of the log's files and the warnings that the start has found.
+    pub(crate) fn start(
+        settings: &Arc<Settings>,
+        files: Vec<Location>,
+        findings: Vec<String>,
+    ) -> Self {
+        let ((report, findings), ddl) = (watch::channel(findings), Arc::new(Notify::new()));
+        let mut work =
+            vec![Background::spawn(repeat_checks(Arc::clone(settings), Arc::clone(&ddl), report))];
+        let (report, heartbeat_failure) = watch::channel(None);
+        work.push(Background::spawn(run_heartbeat_query(Arc::clone(settings), report)));
+        Self {
+            backlog: Backlog::start(settings, files),
+            findings,
+            ddl,
+            heartbeat_failure,
+            _work: work,
+        }
+    }
+
+    /// Raises and clears warnings by the newest results. DDL makes the next check run early.
+    pub(crate) fn update_warnings(&self, warnings: &mut Warnings, has_seen_ddl: bool) {
+        if has_seen_ddl {
+            self.ddl.notify_one();
+        }
+        warnings.replace("preflight", self.findings.borrow().iter().cloned());
+        warnings.replace("heartbeat", self.heartbeat_failure.borrow().clone());
+    }
+}
+
+async fn repeat_checks(
+    settings: Arc<Settings>,
+    ddl: Arc<Notify>,
+    report: watch::Sender<Vec<String>>,
+) {
+    let mut pause = SHORTEST_PAUSE;
+    loop {
+        sleep(pause).await;
+        let _ = timeout(IDLE_PAUSE.max(pause * PAUSE_FACTOR), ddl.notified()).await;
+        let began = Instant::now();
+        let check = async {
+            preflight::inspect(&settings, &mut settings.login.connect().await?, Occasion::Running)
+                .await
+        };
+        match check.await {
+            Ok(found) => drop(report.send_replace(found.warnings())),
+            // A rejected login is not repeated, because that could lock the account (rule R8).
+            Err(error) if error.retry == Retry::Never => return,
+            Err(_) => {}
+        }
+        pause = SHORTEST_PAUSE.max(began.elapsed() * PAUSE_FACTOR);
+    }
+}
+
+/// Runs `heartbeat.action.query` at each heartbeat, if both are set.
+async fn run_heartbeat_query(settings: Arc<Settings>, report: watch::Sender<Option<String>>) {
+    let heartbeat =
+        settings.heartbeat_query.as_ref().zip(settings.shared.options.heartbeat.as_ref());
+    let Some((query, &(_, interval))) = heartbeat else { return };
+    loop {
+        let Err(error) = repeat_query(&settings, query, interval, &report).await;
+        report.send_replace(Some(format!("heartbeat.action.query failed: {}", error.what)));
+        sleep(interval.max(ERROR_PAUSE)).await;
+    }
+}
+
+async fn repeat_query(
+    settings: &Settings,
+    query: &str,
+    interval: Duration,
+    report: &watch::Sender<Option<String>>,
+) -> Result<Infallible> {
+    let mut connection = settings.login.connect().await?;
+    connection.query("SET sql_mode = DEFAULT, time_zone = DEFAULT").await?;
+    loop {
+        connection.query(query).await?;
+        report.send_replace(None);
+        sleep(interval).await;
+    }
+}

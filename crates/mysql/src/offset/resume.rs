@@ -1,0 +1,378 @@
+//! Decides whether a server can continue from an offset, and from where.
+
+use highwater_cdc::source::StoredOffset as _;
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+
+use super::{Gtids, Location, Offset, Start};
+use crate::error::{Result, code, start_over, while_stopped};
+
+/// The binary log of a server.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServerLog {
+    pub(crate) server: String,
+    /// The end of each file, oldest first.
+    pub(crate) files: Vec<Location>,
+    /// The GTIDs of all transactions so far, as a start position. `None` if the server cannot send
+    /// by GTID.
+    pub(crate) gtids: Option<Gtids>,
+    /// The server's GTID history. For MySQL this is the executed GTID set. MariaDB lists the last
+    /// transaction of each server in each domain.
+    pub(crate) history: Gtids,
+    /// The transactions that are no longer in the files. MariaDB does not report them.
+    pub(crate) purged: Gtids,
+    /// The history of MySQL's `gtid_mode`. `None` for MariaDB, where every transaction has a GTID.
+    pub(crate) mode: Option<ModeHistory>,
+}
+
+/// The time since which MySQL's `gtid_mode` has had its value, in seconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ModeHistory {
+    /// The mode has not been set since the server started at this time.
+    SinceStart(i64),
+    SetAt(i64),
+    Unknown,
+}
+
+/// Whether transactions without a GTID follow an offset.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Anonymous {
+    Impossible,
+    Unknown,
+    Likely,
+}
+
+impl ServerLog {
+    pub(crate) fn end(&self) -> Location {
+        self.files.last().cloned().unwrap_or_default()
+    }
+
+    /// Returns the offset for a first start. The GTID set was read before the file list and may
+    /// lack transactions that the files have, so the offset never combines a non-empty set with a
+    /// file position.
+    pub(crate) fn first_offset(&self) -> Offset {
+        let has_gtids = self.gtids.as_ref().is_some_and(|gtids| !gtids.is_empty());
+        Offset {
+            server: Some(self.server.as_str().into()),
+            location: (!has_gtids).then(|| self.end()),
+            gtids: self.gtids.clone(),
+            is_first: true,
+            ..Offset::default()
+        }
+    }
+
+    /// Returns the dump's start position for an offset. On the offset's own server that is a file
+    /// position, because a start by GTID would skip transactions that were written without one.
+    pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
+        let (gtids, is_same) = (self.usable_gtids(offset), self.is_origin(offset));
+        let location = offset.location.as_ref().filter(|_| is_same);
+        if let Some(location) = location {
+            match self.files.iter().find(|end| end.file == location.file) {
+                Some(end) if location <= end => {
+                    return Ok(Start::File(location.clone(), offset.file_created));
+                }
+                None if self.is_purged(location) => self.check_purge(offset, location)?,
+                _ => {
+                    return Err(reset(&format!(
+                        "it has no position {location}, and ends at {}",
+                        self.end()
+                    )));
+                }
+            }
+        }
+        let (place, history) = (offset.position_text(), &self.history);
+        let Some(gtids) = gtids else {
+            return Err(
+                self.other_server(offset, "either the offset has no GTIDs or gtid_mode is not ON")
+            );
+        };
+        if !gtids.is_executed(history) || gtids.is_empty() && !is_same {
+            return Err(match (is_same, gtids.shares_history(history)) {
+                (true, _) => reset(&format!("it lacks transactions of {gtids}, and has {history}")),
+                (false, true) => self.ahead(gtids),
+                (false, false) => {
+                    self.other_server(offset, "the two have no transaction in common")
+                }
+            });
+        }
+        if !self.purged.is_within(gtids) {
+            return Err(purged(&format!("the position is {place}, and {} is purged", self.purged)));
+        }
+        let oldest = self.oldest();
+        match location {
+            _ if self.mode.is_none() => Ok(Start::After(gtids.clone())),
+            Some(_) if !gtids.is_within(&self.purged) => {
+                Err(reset(&format!("{} has transactions from before {place}", oldest.file)))
+            }
+            None if !gtids.is_empty() => Ok(Start::After(gtids.clone())),
+            None if oldest.number > 1 => Err(purged(&format!(
+                "an empty GTID set stands for the first file, and the oldest is {}",
+                oldest.file
+            ))),
+            // Every file that is left comes after the offset.
+            _ => Ok(Start::File(oldest, None)),
+        }
+    }
+
+    /// Returns the offset from which the stream continues, given the result of [`Self::start`].
+    pub(crate) fn offset_at(&self, stored: &Offset, start: &Start) -> Offset {
+        let (location, file_created) = match start {
+            Start::File(location, created) => (Some(location.clone()), *created),
+            Start::After(_) => (None, None),
+        };
+        // The set says nothing about the transactions that this server now writes.
+        let gtids = self.usable_gtids(stored).cloned();
+        let server = Some(self.server.as_str().into());
+        Offset { server, location, file_created, gtids, ..stored.clone() }
+    }
+
+    /// Returns a warning if the start is allowed but may skip transactions that the GTIDs do not
+    /// reveal.
+    pub(crate) fn doubt(&self, offset: &Offset) -> Option<String> {
+        let gtids = self.usable_gtids(offset)?;
+        let location = offset.location.as_ref().filter(|_| self.is_origin(offset));
+        let cause = match (location, self.anonymous_after(offset)) {
+            (Some(location), _) if !self.is_purged(location) => return None,
+            (Some(_), _) if gtids.is_empty() => "the binary log was reset",
+            (Some(_), Anonymous::Unknown) | (None, Anonymous::Likely) => "gtid_mode was not ON",
+            (None, Anonymous::Unknown) if offset.server.is_none() && offset.time.is_some() => {
+                "gtid_mode was not ON"
+            }
+            _ => return None,
+        };
+        Some(format!(
+            "{}: the connector continued after {} by its GTIDs; if {cause} \
+             in between, changes may be missing, so request a snapshot of the tables",
+            code::PURGED,
+            offset.position_text()
+        ))
+    }
+
+    /// Returns true if the server probably wrote transactions without GTIDs after the offset.
+    pub(crate) fn was_switched_after(&self, offset: &Offset) -> bool {
+        self.anonymous_after(offset) == Anonymous::Likely
+    }
+
+    fn anonymous_after(&self, offset: &Offset) -> Anonymous {
+        // Setting gtid_mode starts a new file, so the mode was the same throughout the offset's file.
+        let reached = offset.time.max(offset.file_created.map(i64::from));
+        match (self.mode, reached) {
+            (None, _) => Anonymous::Impossible,
+            (Some(ModeHistory::SetAt(set)), Some(reached)) if set > reached => Anonymous::Likely,
+            (Some(ModeHistory::SetAt(since) | ModeHistory::SinceStart(since)), Some(reached))
+                if since < reached =>
+            {
+                Anonymous::Impossible
+            }
+            _ => Anonymous::Unknown,
+        }
+    }
+
+    /// Fails unless GTIDs can tell whether the purged files had transactions after the offset.
+    fn check_purge(&self, offset: &Offset, location: &Location) -> Result<()> {
+        let why = match (self.usable_gtids(offset), self.anonymous_after(offset)) {
+            (None, _) => "",
+            (_, Anonymous::Likely) => "; gtid_mode was changed after that position",
+            (Some(gtids), Anonymous::Unknown) if gtids.is_empty() => {
+                "; no transaction before that position has a GTID"
+            }
+            _ => return Ok(()),
+        };
+        Err(purged(&format!(
+            "{location} is needed, and the oldest file is {}{why}",
+            self.oldest().file
+        )))
+    }
+
+    fn usable_gtids<'a>(&self, offset: &'a Offset) -> Option<&'a Gtids> {
+        offset.gtids.as_ref().filter(|_| self.gtids.is_some())
+    }
+
+    /// Returns true if the offset's file position belongs to this server. An imported offset names no
+    /// server, so its GTIDs are preferred unless they would miss transactions.
+    fn is_origin(&self, offset: &Offset) -> bool {
+        match (&offset.server, self.usable_gtids(offset)) {
+            (Some(server), _) => **server == self.server,
+            (None, Some(gtids)) if !gtids.is_empty() => {
+                self.was_switched_after(offset) && gtids.has_server(&self.server)
+            }
+            (None, _) => true,
+        }
+    }
+
+    /// Returns the first event of the oldest file.
+    fn oldest(&self) -> Location {
+        self.files.first().map(|end| end.at(Location::FIRST)).unwrap_or_default()
+    }
+
+    fn is_purged(&self, location: &Location) -> bool {
+        *location < self.oldest().at(0)
+    }
+
+    fn other_server(&self, offset: &Offset, why: &str) -> ConnectorError {
+        let origin = offset
+            .server
+            .as_deref()
+            .filter(|server| **server != self.server)
+            .unwrap_or("another server");
+        ConnectorError::stop(
+            code::OTHER_SERVER,
+            ErrorKind::Position,
+            format!(
+                "the position {} is from {origin}; it cannot continue on {}, because {why}",
+                offset.position_text(),
+                self.server
+            ),
+            format!(
+                "set database.hostname and database.port to the original server or its replica; or {}",
+                start_over()
+            ),
+        )
+    }
+
+    fn ahead(&self, gtids: &Gtids) -> ConnectorError {
+        let what = format!(
+            "server {} lacks transactions that were already delivered: the position is {gtids}, and the server has {}",
+            self.server, self.history
+        );
+        let remedy = format!(
+            "wait if the server is still replicating; if it will never receive them, {}",
+            start_over()
+        );
+        ConnectorError { remedy, ..ConnectorError::again(code::AHEAD, ErrorKind::Position, what) }
+    }
+}
+
+pub(crate) fn purged(detail: &str) -> ConnectorError {
+    ConnectorError::stop(
+        code::PURGED,
+        ErrorKind::Position,
+        format!("the server has purged binary logs that were not read yet: {detail}"),
+        format!("keep binary logs for longer, and {}", start_over()),
+    )
+}
+
+pub(crate) fn reset(detail: &str) -> ConnectorError {
+    ConnectorError::stop(
+        code::RESET,
+        ErrorKind::Position,
+        format!("the binary log was reset, restored or replaced: {detail}"),
+        start_over(),
+    )
+}
+
+/// Returns the commands that skip the transaction that ends at `end`.
+pub(crate) fn skip_to(end: &Location) -> String {
+    while_stopped(&format!(
+        "offsets set {CONNECTOR_NAME} file={} pos={} --allow-skip --reason 'skip one transaction'",
+        end.file, end.offset
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: &str = "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa";
+    const B: &str = "bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb";
+
+    /// Starts a server "one" with files 3 and 4. `A` and `B` in the sets stand for UUIDs.
+    fn start(server: &str, file: u32, pos: u64, [own, executed, gone]: [&str; 3]) -> &'static str {
+        let set = |text: &str| text.replace('A', A).replace('B', B).parse::<Gtids>().ok();
+        let log = ServerLog {
+            server: "one".into(),
+            files: vec![Location::new("b.000003", 500), Location::new("b.000004", 900)],
+            gtids: set(executed),
+            history: set(executed).unwrap_or_default(),
+            purged: set(gone).unwrap_or_default(),
+            mode: executed.contains(':').then_some(ModeHistory::Unknown),
+        };
+        let location = Some(Location::new(&format!("b.{file:06}"), pos));
+        let server = Some(server.into()).filter(|server: &std::sync::Arc<str>| !server.is_empty());
+        match log.start(&Offset { server, location, gtids: set(own), ..Offset::default() }) {
+            Ok(Start::File(..)) => "file",
+            Ok(Start::After(_)) => "gtids",
+            Err(error) => error.code,
+        }
+    }
+
+    #[test]
+    fn every_kind_of_start_has_its_own_answer() {
+        for (server, file, pos, sets, expected) in [
+            ("one", 3, 500, ["A:1-5", "A:1-9", ""], "file"),
+            ("one", 3, 501, ["A:1-5", "A:1-9", ""], code::RESET),
+            ("one", 5, 4, ["off", "off", ""], code::RESET),
+            ("one", 2, 90, ["off", "off", ""], code::PURGED),
+            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-5"], "file"),
+            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-4"], code::RESET),
+            ("one", 2, 90, ["0-1-5", "0-1-9", ""], "gtids"),
+            ("one", 2, 90, ["A:1-5", "A:1-9", "A:1-6"], code::PURGED),
+            ("one", 2, 90, ["A:1-5", "A:1-4", ""], code::RESET),
+            ("two", 3, 90, ["A:1-5", "A:1-5,B:1-2", ""], "gtids"),
+            ("two", 3, 90, ["A:1-5", "A:1-5,B:1-2", "B:1"], code::PURGED),
+            ("two", 3, 90, ["A:1-5", "A:1-4,B:1-2", ""], code::AHEAD),
+            ("two", 3, 90, ["A:1-5", "B:1-9", ""], code::OTHER_SERVER),
+            ("two", 3, 90, ["", "B:1-9", ""], code::OTHER_SERVER),
+            ("two", 3, 90, ["off", "A:1-9", ""], code::OTHER_SERVER),
+            ("two", 3, 90, ["0-1-5", "0-1-5,0-2-9", ""], "gtids"),
+            ("two", 3, 90, ["0-1-5", "0-1-4,0-2-9", ""], code::AHEAD),
+            ("two", 3, 90, ["0-1-5", "0-2-9", ""], code::OTHER_SERVER),
+            ("", 3, 90, ["A:1-5", "A:1-9", ""], "gtids"),
+            ("", 3, 90, ["off", "A:1-9", ""], "file"),
+        ] {
+            assert_eq!(start(server, file, pos, sets), expected, "{server} {file}:{pos} {sets:?}");
+        }
+    }
+
+    #[test]
+    fn gtids_bridge_a_gap_only_if_every_transaction_had_one() {
+        use ModeHistory::{SetAt, SinceStart, Unknown};
+        let set = format!("{A}:1-5");
+        // The offset's file was created at the time 100. File 2 is purged, and file 3 is not.
+        for (server, file, gtids, mode, expected) in [
+            (Some(A), 2, &*set, Some(SinceStart(99)), "file"),
+            (Some(A), 2, &set, Some(SetAt(99)), "file"),
+            (Some(A), 2, &set, Some(SetAt(100)), "file with a warning"),
+            (Some(A), 2, &set, Some(SetAt(101)), code::PURGED),
+            (Some(A), 2, &set, Some(SinceStart(101)), "file with a warning"),
+            (Some(A), 2, &set, Some(Unknown), "file with a warning"),
+            (Some(A), 3, &set, Some(SetAt(101)), "file"),
+            (Some(A), 2, "", Some(SetAt(100)), code::PURGED),
+            (Some(A), 2, "", Some(SinceStart(101)), code::PURGED),
+            (Some(A), 2, "", Some(SinceStart(99)), "file with a warning"),
+            (Some(A), 2, "", None, "gtids with a warning"),
+            (Some(A), 0, "", Some(SinceStart(99)), code::PURGED),
+            (None, 2, "", Some(SetAt(101)), code::PURGED),
+            (None, 2, &set, Some(SetAt(101)), code::PURGED),
+            (None, 3, &set, Some(SetAt(101)), "file"),
+            (None, 3, &set, Some(SetAt(99)), "gtids"),
+            (None, 3, &set, Some(SinceStart(101)), "gtids with a warning"),
+            (Some(B), 3, &set, Some(SetAt(101)), "gtids with a warning"),
+            (Some(B), 3, &set, Some(SinceStart(101)), "gtids"),
+        ] {
+            let gtids: Gtids = gtids.parse().unwrap();
+            let log = ServerLog {
+                server: A.into(),
+                files: vec![Location::new("b.000003", 500)],
+                gtids: Some(gtids.clone()),
+                history: gtids.clone(),
+                purged: gtids.clone(),
+                mode,
+            };
+            let offset = Offset {
+                server: server.map(Into::into),
+                location: (file > 0).then(|| Location::new(&format!("b.{file:06}"), 90)),
+                file_created: Some(100),
+                time: Some(90),
+                gtids: Some(gtids),
+                ..Offset::default()
+            };
+            let warning = log.doubt(&offset).map_or("", |_| " with a warning");
+            let found = match log.start(&offset) {
+                Ok(Start::File(..)) => format!("file{warning}"),
+                Ok(Start::After(_)) => format!("gtids{warning}"),
+                Err(error) => error.code.to_owned(),
+            };
+            assert_eq!(found, expected, "{offset:?} {mode:?}");
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Applies the column rules to a definition, and stores the result as a table description.
+
+use std::sync::Arc;
+
+use highwater_cdc::Cell;
+use highwater_cdc::columns::{ColumnName, Followed, SourceTable};
+use highwater_cdc::encode::json_type;
+use highwater_cdc::schema::{
+    At, ColumnSchema, Key, ObservedColumns, SchemaChange, SchemaHistory, TableSchema,
+};
+use highwater_cdc::source::{Name as _, Output};
+use highwater_connector::{Column, ConnectorError, Position, TableIdentity};
+
+use crate::binlog::rows::Field;
+use crate::error::{DIALECT, Result};
+use crate::name::TableName;
+use crate::schema::{Definition, Image, Kind, Layout};
+use crate::settings::Settings;
+use crate::source::Context;
+
+/// One version of a table, prepared for encoding its rows as records.
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) name: TableName,
+    pub(crate) schema: TableSchema,
+    has_modes: bool,
+}
+
+impl Table {
+    /// Returns a table for records that have no rows. They name no version if the newest one under
+    /// this name belongs to a table that was renamed.
+    pub(crate) fn without_columns(cx: &mut Context, name: &TableName) -> Result<Self> {
+        let (output, current) = (&mut cx.output, cx.state.tables().get(name));
+        let id = current.and_then(|known| known.definition()).map(|table| &table.id);
+        let newest = output.history.newest(&name.to_string());
+        let version = newest.filter(|newest| match id {
+            Some(id) => newest.identity.id.is_none() || newest.identity.id == *id,
+            None => newest.identity.is_dropped,
+        });
+        let version = version.map_or(0, |newest| newest.version);
+        let names = [&name.database, "", &name.table];
+        let schema = TableSchema::new(names, topic(output, name)?, version, Vec::new(), Key::None);
+        Ok(Self { name: name.clone(), schema: schema.of_binlog(), has_modes: false })
+    }
+
+    /// Returns a row for the encoder. `absent` is the meaning of a field that the row lacks.
+    #[inline]
+    pub(crate) const fn image<'a>(
+        &self,
+        layout: &'a Layout,
+        fields: &'a [Field<'a>],
+        absent: Cell<'static>,
+    ) -> Image<'a> {
+        Image { layout, fields, absent, has_modes: self.has_modes }
+    }
+}
+
+/// Returns the topic of a table's records.
+pub(crate) fn topic(output: &mut Output, name: &TableName) -> Result<Arc<str>> {
+    // The binary log keeps the old name, so a rename alone does not help.
+    let remedy = "exclude the table from capture, and to capture it, rename it afterwards; \
+                  or set topic.routing=trail";
+    output.topic(name).map_err(|error| ConnectorError { remedy: remedy.to_owned(), ..error })
+}
+
+/// A table's columns and record key under the connector's column rules.
+pub(crate) struct Shape<'a> {
+    name: &'a TableName,
+    definition: &'a Definition,
+    pub(crate) columns: Vec<ColumnSchema>,
+    pub(crate) key: Vec<usize>,
+    pub(crate) followed: Followed,
+}
+
+/// A table version, and its difference from the one that consumers have.
+pub(crate) struct Described {
+    pub(crate) table: Table,
+    pub(crate) change: Option<SchemaChange>,
+    /// Whether the description was written just now.
+    pub(crate) is_fresh: bool,
+}
+
+impl<'a> Shape<'a> {
+    /// Applies the rules, including those that hid a column under an earlier name (rule R10).
+    pub(crate) fn new(
+        settings: &Settings,
+        history: &SchemaHistory,
+        name: &'a TableName,
+        definition: &'a Definition,
+        at: At<'_>,
+    ) -> Self {
+        let (rules, plain) = (&settings.shared.options.columns, name.plain());
+        let named = definition.visible().map(|column| ColumnName {
+            id: column.id.clone(),
+            name: column.name.clone(),
+            computed_from: column.inputs.clone(),
+            ..ColumnName::default()
+        });
+        let table = SourceTable {
+            table: &name.to_string(),
+            names: std::slice::from_ref(&plain),
+            related: &[],
+            identity: &identity(definition),
+            columns: &named.collect::<Vec<_>>(),
+        };
+        let followed = rules.follow(history, &table, at);
+        let columns = definition.columns.iter().map(|column| {
+            let mut schema = column.schema(settings.is_bigint_precise);
+            let length = if let Kind::Text(length) = column.kind { length } else { None };
+            followed.rules.apply(
+                &plain,
+                &mut schema,
+                length.and_then(|length| length.try_into().ok()),
+            );
+            schema
+        });
+        let columns = columns.collect();
+        let key = rules.key(&plain, definition.columns.iter().map(|column| column.name.as_str()));
+        let key = key.unwrap_or_else(|| definition.key_indexes());
+        Self { name, definition, columns, key, followed }
+    }
+
+    /// Returns true if a rule keeps the values of the column at `index` secret.
+    pub(crate) fn hides(&self, index: usize) -> bool {
+        self.followed.rules.hides(&self.name.plain(), &self.columns[index])
+    }
+
+    /// Rejects a rule that hides a key column. Snapshots store the table's own key as their progress.
+    pub(crate) fn check(&self) -> Result<()> {
+        let mut keys = self.definition.key_indexes().into_iter().chain(self.key.iter().copied());
+        let Some(index) = keys.find(|index| self.hides(*index)) else { return Ok(()) };
+        let (column, name) = (&self.columns[index].name, self.name);
+        Err(DIALECT.wrong_config(format!(
+            "column {column} of {name} is part of a key, so it cannot be masked or excluded"
+        )))
+    }
+
+    /// Returns the table's version at a point, and appends its description if it is new (rule R4).
+    pub(crate) fn describe(
+        self,
+        settings: &Settings,
+        output: &mut Output,
+        at: At<'_>,
+        position: Arc<dyn Position>,
+    ) -> Result<Described> {
+        let topic = topic(output, self.name)?;
+        self.check()?;
+        let Self { name, definition, columns, key, followed } = self;
+        let modes = settings.shared.modes;
+        let pairs = definition.columns.iter().zip(&columns).enumerate();
+        let listed =
+            pairs.filter(|(index, (_, schema))| !schema.is_excluded || key.contains(index));
+        let listed = listed.map(|(index, (column, schema))| Column {
+            id: column.id.clone(),
+            name: column.name.clone(),
+            source_type: column.sql_type.clone(),
+            json_type: json_type(&schema.logical_type, modes.as_ref()).to_owned(),
+            nullable: column.is_nullable,
+            key: key.contains(&index),
+            type_id: column.sql_type.clone() + if column.is_nullable { "" } else { " not null" },
+        });
+        let observed = ObservedColumns {
+            columns: listed.collect(),
+            keys_certain: true,
+            nulls_certain: true,
+            identity: TableIdentity { hidden: followed.hidden, ..identity(definition) },
+        };
+        let resolved = output.history.resolve(&name.to_string(), observed, at);
+        if resolved.fresh {
+            output.description(&resolved.description, position);
+        }
+        let key = if key.is_empty() { Key::None } else { Key::Columns(key) };
+        let names = [&name.database, "", &name.table];
+        let schema = TableSchema::new(names, topic, resolved.description.version, columns, key);
+        let table =
+            Table { name: name.clone(), schema: schema.of_binlog(), has_modes: modes.is_some() };
+        Ok(Described { table, change: resolved.change, is_fresh: resolved.fresh })
+    }
+}
+
+fn identity(definition: &Definition) -> TableIdentity {
+    let (id, dropped_columns) = (definition.id.clone(), definition.dropped_columns.clone());
+    TableIdentity { id, dropped_columns, ..TableIdentity::default() }
+}

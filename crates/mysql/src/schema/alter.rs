@@ -1,0 +1,387 @@
+//! Applies logged statements to a definition, and so proves which column is which (rule R9).
+
+use std::collections::HashSet;
+
+use highwater_cdc::schema::new_id;
+
+use super::{Column, Definition, Kind};
+use crate::binlog::statement::{Alteration, ColumnEdit, ColumnSpec, Placement};
+
+/// Returns true if the server takes both names for the same column.
+pub(super) fn is_same_name(left: &str, right: &str) -> bool {
+    left == right || left.to_lowercase() == right.to_lowercase()
+}
+
+impl Column {
+    /// Builds a column from the text of a statement. Its type is uncertain if it depends on more than
+    /// that text, as the character set of a text column does.
+    fn declared(name: &str, spec: &ColumnSpec) -> Self {
+        let (type_name, default_arguments) = match spec.type_name.as_str() {
+            "bool" | "boolean" => ("tinyint", "1"),
+            "integer" => ("int", ""),
+            "serial" => ("bigint", ""),
+            "decimal" | "dec" | "numeric" | "fixed" => ("decimal", "10"),
+            "real" => ("double", ""),
+            "character" | "nchar" | "nvarchar" | "national" | "long" => ("longtext", ""),
+            name @ ("bit" | "binary" | "char") => (name, "1"),
+            name => (name, ""),
+        };
+        let quoted =
+            |label: &String| format!("'{}'", label.replace('\\', r"\\").replace('\'', "''"));
+        let mut arguments = match type_name {
+            "enum" | "set" => spec.arguments.iter().map(quoted).collect::<Vec<_>>().join(","),
+            "longtext" => String::new(),
+            _ if spec.arguments.is_empty() => default_arguments.to_owned(),
+            _ => spec.arguments.join(","),
+        };
+        if type_name == "decimal" && !arguments.contains(',') {
+            arguments.push_str(",0");
+        }
+        let mut sql_type = type_name.to_owned();
+        sql_type.extend((!arguments.is_empty()).then(|| format!("({arguments})")));
+        sql_type.extend((spec.is_unsigned || spec.type_name == "serial").then_some(" unsigned"));
+        let kind = Kind::parse(&sql_type, arguments.parse().ok());
+        let is_certain = match kind {
+            Kind::Int { .. } | Kind::Decimal { .. } | Kind::Bit(_) | Kind::Year => true,
+            Kind::Date | Kind::Time(_) | Kind::DateTime(_) => true,
+            // FLOAT(p) can mean DOUBLE, and REAL can mean FLOAT.
+            Kind::Float | Kind::Double => spec.arguments.len() != 1 && spec.type_name != "real",
+            // A session variable decides whether a plain TIMESTAMP may be NULL.
+            Kind::Timestamp(_) => spec.is_nullable.is_some(),
+            Kind::Binary(_) => type_name.ends_with("binary") || type_name.ends_with("blob"),
+            _ => false,
+        };
+        Self {
+            sql_type,
+            is_nullable: spec.is_nullable.unwrap_or(!spec.is_auto_increment),
+            is_auto_increment: spec.is_auto_increment,
+            inputs: spec.inputs.clone(),
+            is_uncertain: !is_certain,
+            ..Self::new(name, kind)
+        }
+    }
+}
+
+impl Definition {
+    /// Returns the definition after a statement, or `None` if the statement does not fit these
+    /// columns. `origin` identifies the statement, and determines the ids of new columns.
+    pub(crate) fn altered(&self, alteration: &Alteration, origin: &str) -> Option<Self> {
+        let mut new = Self { columns: Vec::new(), ..self.clone() };
+        // As in the server, every clause refers to the names from before the statement.
+        for column in self.visible() {
+            match alteration.edits.iter().find(|edit| edits(edit, column)) {
+                Some(ColumnEdit::Change { to, spec, .. }) => {
+                    new.columns.push(column.changed(to, spec.as_ref()));
+                }
+                Some(_) => new.dropped_columns.extend(column.id.clone()),
+                None => new.columns.push(column.clone()),
+            }
+        }
+        for edit in &alteration.edits {
+            new.add_or_move(edit, self, origin)?;
+        }
+        let names: HashSet<String> =
+            new.visible().map(|column| column.name.to_lowercase()).collect();
+        (names.len() == new.columns.len()).then_some(())?;
+        new.key = match &alteration.primary_key {
+            Some(key) => {
+                let spelled = |name: &String| Some(new.columns[new.position(name)?].name.clone());
+                key.iter().map(spelled).collect::<Option<_>>()?
+            }
+            None => self.key.iter().filter_map(|name| self.name_in(&new, name)).collect(),
+        };
+        new.row_end =
+            self.row_end.as_ref().map(|end| self.name_in(&new, end).unwrap_or(end.clone()));
+        new.columns.extend(self.columns.iter().filter(|column| column.is_hidden).cloned());
+        for column in &mut new.columns {
+            column.is_nullable &= !new.key.contains(&column.name);
+            column.is_uncertain |= is_unsettled_by(alteration, column);
+        }
+        Some(new.linked())
+    }
+
+    /// Applies the second half of a clause: `FIRST` and `AFTER` refer to the new names.
+    fn add_or_move(&mut self, edit: &ColumnEdit, old: &Self, origin: &str) -> Option<()> {
+        let (column, spec) = match edit {
+            ColumnEdit::Add { name, is_conditional: true, .. }
+                if old.position(name).or(self.position(name)).is_some() =>
+            {
+                return Some(());
+            }
+            ColumnEdit::Add { name, spec, .. } => {
+                (Column { id: Some(new_id(&[origin, name])), ..Column::declared(name, spec) }, spec)
+            }
+            ColumnEdit::Drop { name, is_conditional }
+            | ColumnEdit::Change { from: name, is_conditional, .. }
+                if old.position(name).is_none() =>
+            {
+                return is_conditional.then_some(());
+            }
+            ColumnEdit::Change { to, spec: Some(spec), .. } if spec.placement.is_some() => {
+                (self.columns.remove(self.position(to)?), spec)
+            }
+            ColumnEdit::Drop { .. } | ColumnEdit::Change { .. } => return Some(()),
+        };
+        let index = match &spec.placement {
+            None => self.columns.len(),
+            Some(Placement::First) => 0,
+            Some(Placement::After(other)) => self.position(other)? + 1,
+        };
+        self.columns.insert(index, column);
+        Some(())
+    }
+
+    /// Completes this definition from the dictionary's `current` one, which the `later` statements
+    /// produced. Returns `None` if those statements do not lead from one to the other.
+    pub(crate) fn refined(&self, later: &[Alteration], current: &Self) -> Option<Self> {
+        let (mut last, mut retyped) = (self.clone(), HashSet::new());
+        for (number, alteration) in later.iter().enumerate() {
+            let is_retyped = |column: &&Column| {
+                let respecifies = |edit: &ColumnEdit| {
+                    edits(edit, column) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
+                };
+                // The columns of a primary key become NOT NULL.
+                let joins_key = |name: &String| is_same_name(name, &column.name);
+                alteration.edits.iter().any(respecifies)
+                    || is_unsettled_by(alteration, column)
+                    || column.is_nullable && alteration.primary_key.iter().flatten().any(joins_key)
+            };
+            retyped.extend(last.visible().filter(is_retyped).map(|column| column.id.clone()));
+            last = last.altered(alteration, &number.to_string())?;
+        }
+        let current = last.has_names_of(current).then(|| current.clone().adopt(&last, ""))?;
+        let refine = |own: &Column| match current.by_id(own).filter(|_| !retyped.contains(&own.id))
+        {
+            Some(now) if is_same_name(&now.name, &own.name) => now.clone(),
+            Some(now) => Column { name: own.name.clone(), ..now.clone() },
+            None => own.clone(),
+        };
+        let mut refined = Self { columns: self.visible().map(refine).collect(), ..self.clone() };
+        let keeps_indexes = later
+            .iter()
+            .all(|next| next.primary_key.is_none() && !next.changes_unique_keys && !next.is_opaque)
+            && self.key.iter().all(|name| self.name_in(&current, name).is_some());
+        let indexed = if keeps_indexes { &current } else { self };
+        let earlier_name = |name: &String| indexed.name_in(&refined, name);
+        let row_end = indexed.row_end.as_ref().map(|end| earlier_name(end).unwrap_or(end.clone()));
+        refined.key =
+            indexed.key.iter().map(earlier_name).collect::<Option<_>>().unwrap_or_default();
+        (refined.row_end, refined.has_prefix_key) = (row_end, indexed.has_prefix_key);
+        refined.columns.extend(indexed.columns.iter().filter(|column| column.is_hidden).cloned());
+        Some(refined)
+    }
+
+    /// Returns the definition before the `later` statements, or `None` if they dropped or moved a
+    /// column.
+    pub(crate) fn before(&self, later: &[Alteration]) -> Option<Self> {
+        let mut definition = self.clone();
+        for alteration in later.iter().rev() {
+            let (after, mut added) = (definition.clone(), HashSet::new());
+            for edit in &alteration.edits {
+                match edit {
+                    ColumnEdit::Add { name, is_conditional: false, .. } => {
+                        added.insert(after.position(name)?);
+                    }
+                    ColumnEdit::Change { from, to, spec, is_conditional: false }
+                        if spec.as_ref().is_none_or(|spec| spec.placement.is_none()) =>
+                    {
+                        for column in &mut definition.columns {
+                            if column.inputs.iter().any(|input| is_same_name(input, to)) {
+                                column.inputs.push(from.clone());
+                            }
+                        }
+                        let column = &mut definition.columns[after.position(to)?];
+                        column.name.clone_from(from);
+                        column.is_uncertain |= spec.is_some();
+                    }
+                    _ => return None,
+                }
+            }
+            let key = after.key_indexes();
+            let is_new_key = key.iter().any(|index| added.contains(index));
+            let key = key.into_iter().filter(|_| !is_new_key);
+            definition.key = key.map(|index| definition.columns[index].name.clone()).collect();
+            let columns = std::mem::take(&mut definition.columns).into_iter().enumerate();
+            for (_, mut column) in columns.filter(|(index, _)| !added.contains(index)) {
+                column.is_uncertain |=
+                    alteration.primary_key.is_some() || is_unsettled_by(alteration, &column);
+                definition.columns.push(column);
+            }
+        }
+        Some(definition)
+    }
+
+    /// Takes the table's id from `prior`, and the id of each column that has the same name and the
+    /// same place among the common names. The other columns get new ids from `origin`.
+    ///
+    /// A column that seems to have moved may instead have swapped its name with another.
+    pub(crate) fn adopt(mut self, prior: &Self, origin: &str) -> Self {
+        let common: Vec<&Column> =
+            prior.visible().filter(|column| self.position(&column.name).is_some()).collect();
+        let mut common = common.into_iter();
+        for column in self.columns.iter_mut().filter(|column| !column.is_hidden) {
+            let kept = prior.position(&column.name).and_then(|_| common.next());
+            let kept = kept.filter(|old| is_same_name(&old.name, &column.name));
+            let id = kept.and_then(|old| old.id.clone());
+            column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
+        }
+        self.id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
+        self.dropped_columns.clone_from(&prior.dropped_columns);
+        self.linked()
+    }
+
+    /// Replaces the names among the inputs of generated columns with ids, and removes other words.
+    fn linked(mut self) -> Self {
+        for index in 0..self.columns.len() {
+            let inputs = std::mem::take(&mut self.columns[index].inputs);
+            let is_input = |column: &&Column| {
+                inputs.iter().any(|input| {
+                    Some(input) == column.id.as_ref() || is_same_name(input, &column.name)
+                })
+            };
+            let linked = self.visible().take_while(|_| !inputs.is_empty()).filter(is_input);
+            self.columns[index].inputs = linked.filter_map(|column| column.id.clone()).collect();
+        }
+        self
+    }
+
+    /// Returns true if both definitions have the same column names in the same order.
+    pub(crate) fn has_names_of(&self, other: &Self) -> bool {
+        self.visible().count() == other.visible().count()
+            && self.visible().zip(other.visible()).all(|(a, b)| is_same_name(&a.name, &b.name))
+    }
+
+    /// Returns the column that has the id of `column`.
+    pub(crate) fn by_id(&self, column: &Column) -> Option<&Column> {
+        self.visible().find(|own| own.id.is_some() && own.id == column.id)
+    }
+
+    /// Returns the name that this definition's column `name` has in `other`.
+    pub(super) fn name_in(&self, other: &Self, name: &str) -> Option<String> {
+        Some(other.by_id(&self.columns[self.position(name)?])?.name.clone())
+    }
+
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| !column.is_hidden && is_same_name(&column.name, name))
+    }
+}
+
+impl Column {
+    fn changed(&self, name: &str, spec: Option<&ColumnSpec>) -> Self {
+        let Some(spec) = spec else { return Self { name: name.to_owned(), ..self.clone() } };
+        let mut column = Self { id: self.id.clone(), ..Self::declared(name, spec) };
+        // MariaDB shows a display width that the statement need not have.
+        if matches!(column.kind, Kind::Int { .. }) && column.kind == self.kind {
+            column.sql_type.clone_from(&self.sql_type);
+        }
+        column
+    }
+}
+
+/// Returns true if a clause drops or changes this column.
+pub(super) fn edits(edit: &ColumnEdit, column: &Column) -> bool {
+    match edit {
+        ColumnEdit::Drop { name, .. } | ColumnEdit::Change { from: name, .. } => {
+            is_same_name(name, &column.name)
+        }
+        ColumnEdit::Add { .. } => false,
+    }
+}
+
+/// Returns true if a statement may change a column's type without naming the column.
+fn is_unsettled_by(alteration: &Alteration, column: &Column) -> bool {
+    alteration.is_opaque || alteration.converts_text && column.has_text()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::binlog::statement::{Effect, Query};
+
+    pub(in crate::schema) fn alteration(sql: &str) -> Alteration {
+        match Query::default().effects(sql, false).remove(0) {
+            (_, Effect::Alter(alteration) | Effect::Create { columns: Some(alteration), .. }) => {
+                alteration
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Returns a table as the dictionary would show it. Each column's id is its first name.
+    pub(in crate::schema) fn table(columns: &str) -> Definition {
+        let created = alteration(&format!("CREATE TABLE t ({columns})"));
+        let mut table = Definition::default().altered(&created, "").unwrap();
+        for column in &mut table.columns {
+            (column.id, column.is_uncertain) = (Some(column.name.clone()), false);
+        }
+        table
+    }
+
+    /// Lists the columns as `name=id`, with `new` for a new id and `?` for an uncertain type.
+    fn shown(table: &Definition) -> String {
+        let show = |column: &Column| {
+            let id = column.id.as_deref().filter(|id| id.len() < 16).unwrap_or("new");
+            format!("{}={id}{}", column.name, if column.is_uncertain { "?" } else { "" })
+        };
+        table.columns.iter().map(show).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn ids_follow_the_clauses_of_a_statement() {
+        let old = table("k INT, a INT, b INT, CONSTRAINT p PRIMARY KEY (K)");
+        for (clauses, expected) in [
+            ("RENAME COLUMN a TO b, RENAME COLUMN B TO a", "k=k b=a a=b"),
+            ("CHANGE a b INT AFTER a, CHANGE b a TEXT FIRST", "a=b? k=k b=a"),
+            ("DROP a, ADD a INT FIRST", "a=new k=k b=b"),
+            (
+                "ADD c INT AFTER x, CHANGE COLUMN a x INT, ADD (d DATE, KEY (d))",
+                "k=k x=a c=new b=b d=new",
+            ),
+            ("DROP b, RENAME COLUMN a TO b", "k=k b=a"),
+            ("MODIFY k INT COMMENT 'first' CHECK (k > 0, 1) AFTER b", "a=a b=b k=k"),
+            (
+                "ADD IF NOT EXISTS a TEXT, DROP IF EXISTS z, MODIFY IF EXISTS y INT FIRST",
+                "k=k a=a b=b",
+            ),
+            ("ADD t TIMESTAMP, ADD u TIMESTAMP NULL", "k=k a=a b=b t=new? u=new"),
+            ("ADD SYSTEM VERSIONING", "k=k? a=a? b=b?"),
+            ("DROP z", ""),
+            ("ADD a INT", ""),
+        ] {
+            let new = old.altered(&alteration(&format!("ALTER TABLE t {clauses}")), "here");
+            assert_eq!(new.as_ref().map(shown).unwrap_or_default(), expected, "{clauses}");
+            assert!(new.is_none_or(|new| new.key == ["k"]), "{clauses}");
+        }
+    }
+
+    #[test]
+    fn the_dictionary_gives_the_types_that_no_later_statement_changed() {
+        let added = alteration("ALTER TABLE t ADD x TEXT, ADD y TEXT");
+        let predicted = table("k INT KEY, a INT").altered(&added, "here").unwrap();
+        let later = ["DROP a, CHANGE k id BIGINT", "RENAME COLUMN x TO a, MODIFY y CHAR(1)"]
+            .map(|clauses| alteration(&format!("ALTER TABLE t {clauses}")));
+        let refined =
+            predicted.refined(&later, &table("id BIGINT KEY, a TEXT, y CHAR(1)")).unwrap();
+        assert_eq!(shown(&refined), "k=k a=a x=new y=new?");
+        assert_eq!((refined.columns[0].sql_type.as_str(), refined.key[0].as_str()), ("int", "k"));
+        assert_eq!(predicted.refined(&later, &table("id BIGINT, y CHAR(1), a TEXT")), None);
+    }
+
+    #[test]
+    fn only_statements_that_lose_no_name_or_place_can_be_undone() {
+        let before = |clauses: &str| {
+            let later = [alteration(&format!("ALTER TABLE t {clauses}"))];
+            table("k INT KEY, a INT, b INT").before(&later).as_ref().map(shown)
+        };
+        assert_eq!(before("ADD b INT, CHANGE b a INT").unwrap(), "k=k b=a?");
+        assert_eq!(before("RENAME COLUMN a TO b, RENAME COLUMN b TO a").unwrap(), "k=k b=a a=b");
+        assert_eq!([before("DROP c"), before("MODIFY a INT AFTER k")], [None, None]);
+    }
+
+    #[test]
+    fn a_column_that_changed_places_without_a_statement_gets_a_new_id() {
+        let adopted =
+            table("k INT, n INT, b INT, a INT").adopt(&table("k INT, a INT, b INT"), "here");
+        assert_eq!(shown(&adopted), "k=k n=new b=new a=new");
+    }
+}

@@ -1,0 +1,127 @@
+//! Writes the records of one snapshot step, and stores the job's progress.
+
+use std::sync::Arc;
+
+use highwater_cdc::source::{
+    Cleanup, Ending, SourceRow, Stamp, TableRead, after_last_row, before_first_row,
+};
+use highwater_cdc::{Cell, Op, SnapshotMark};
+use highwater_connector::Position;
+
+use crate::binlog::rows::Field;
+use crate::error::Result;
+use crate::offset::Location;
+use crate::output::{SourceBlock, Table};
+use crate::schema::Layout;
+use crate::source::Context;
+use crate::tracking::{Began, Intent, Job, Reach, next_point, table_read};
+
+/// The records of one step, which share a position in the log.
+pub(super) struct Batch {
+    table: Table,
+    location: Location,
+    stamp: Stamp,
+    position: Arc<dyn Position>,
+    read: TableRead,
+    /// The job as it is stored once the step is complete.
+    pub(super) job: Job,
+    /// Whether a log transaction may end after each row. A restart finds the rows of a chunk only
+    /// on a trail, so a chunk must not be split.
+    pub(super) may_split: bool,
+}
+
+impl Batch {
+    /// Stores the intent to write a step's records, after which the changes within `reach` are
+    /// delivered. The first step of a job also writes the table's begin mark.
+    pub(super) async fn begin(
+        cx: &mut Context,
+        location: &Location,
+        table: Table,
+        reach: Reach,
+    ) -> Result<Self> {
+        let (point, generation) = (next_point(cx, location), cx.output.generation());
+        cx.jobs.change_job(&table.name, |job| {
+            let reach = std::mem::replace(&mut job.cursor.reach, reach);
+            job.cursor.intent = Some(Intent { point: point.clone(), generation, reach });
+        });
+        cx.checkpoint().await?;
+        let job = cx.jobs.job(&table.name).cloned().unwrap_or_default();
+        let read = table_read(&job, cx.shared(), table.schema.key_columns().next().is_some());
+        let (location, stamp, position) =
+            (location.clone(), Stamp::new(point.clone()), cx.position());
+        let mut batch = Self { table, location, stamp, position, read, job, may_split: false };
+        if batch.job.cursor.began.is_none() {
+            // The search for vanished keys would remove a row that an earlier reading delivered.
+            if !batch.job.is_first || batch.job.cursor.is_repeat {
+                cx.output.delivered.clear();
+            }
+            batch.job.cursor.began = Some(Began { point, generation });
+            batch.clean_up(cx, before_first_row(cx.shared(), read))?;
+        }
+        Ok(batch)
+    }
+
+    /// Writes a row. `last` is the mark of the table's last row, and `None` for any other.
+    pub(super) async fn row(
+        &mut self,
+        cx: &mut Context,
+        layout: &Layout,
+        row: &[Field<'_>],
+        last: Option<SnapshotMark>,
+    ) -> Result<()> {
+        self.job.rows += 1;
+        let image = self.table.image(layout, row, Cell::Unavailable);
+        if cx.output.take_delivered(&self.table.schema, image) {
+            self.stamp.index += 1;
+        } else {
+            let mark = cx.jobs.row_mark(&self.job, self.job.rows, last);
+            self.record(cx, Op::Read(image), mark, self.may_split)?;
+        }
+        if cx.is_full() {
+            cx.send_first(cx.output.records.len()).await?;
+            cx.show_activity(format!("snapshot of {}: {} rows", self.table.name, self.job.rows));
+        }
+        Ok(())
+    }
+
+    /// Ends the step. After the last one, the job ends too, unless tombstones must follow.
+    pub(super) fn end(mut self, cx: &mut Context, is_last: bool) -> Result<()> {
+        let cleanup = after_last_row(cx.shared(), self.read);
+        if is_last {
+            self.clean_up(cx, cleanup)?;
+        }
+        let Self { table: Table { name, .. }, mut job, position, read, .. } = self;
+        (job.cursor.intent, job.cursor.is_read) = (None, is_last);
+        cx.jobs.change_job(&name, |stored| *stored = job);
+        if is_last && read.repeats_rows(cx.shared()) {
+            cx.warnings.raise_repeated_rows(&name);
+        }
+        if is_last && cleanup != Cleanup::Tombstones {
+            cx.jobs.end(&name, Ending::Completed, None);
+        }
+        cx.save_state_at(&position);
+        cx.end_batch();
+        Ok(())
+    }
+
+    /// Writes a record that tells consumers to keep only this snapshot's rows (rule R2).
+    fn clean_up(&mut self, cx: &mut Context, cleanup: Cleanup) -> Result<()> {
+        let point = self.job.cursor.began.clone().map(|began| began.point).unwrap_or_default();
+        let mark = if self.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };
+        cleanup.op(&point).map_or(Ok(()), |op| self.record(cx, op, mark, false))
+    }
+
+    fn record<R: SourceRow>(
+        &mut self,
+        cx: &mut Context,
+        op: Op<'_, R>,
+        mark: SnapshotMark,
+        is_boundary: bool,
+    ) -> Result<()> {
+        let (origin, source) = (self.stamp.origin(mark), SourceBlock::at(&self.location));
+        let from = cx.output.records.len();
+        cx.output.change(&self.table.schema, op, origin, source, |_| Arc::clone(&self.position))?;
+        cx.output.records[from..].iter_mut().for_each(|record| record.boundary = is_boundary);
+        Ok(())
+    }
+}

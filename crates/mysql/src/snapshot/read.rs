@@ -1,0 +1,232 @@
+//! Queries a table, and orders its rows among the changes in the binary log.
+
+use std::time::{Duration, Instant};
+
+use highwater_cdc::SnapshotMark;
+use highwater_connector::ConnectorError;
+use highwater_database::Engine;
+use highwater_database::mysql::{ClientError, Connection, Flavor};
+
+use super::Step;
+use super::batch::Batch;
+use super::chunk::{Fetched, MAX_CHUNK_BYTES, is_exact};
+use super::query::{select, select_chunk, selected_row};
+use crate::binlog::rows::Field;
+use crate::catalog::{is_visible, log_end, snapshot_location};
+use crate::changes::Window;
+use crate::error::Result;
+use crate::name::TableName;
+use crate::preflight;
+use crate::schema::Layout;
+use crate::source::MySqlSource;
+use crate::tracking::{Job, Reach, Tracker, restart};
+
+/// The kind of the warning that a table needs a lock which the user may not take.
+pub(super) const LOCK_WARNING: &str = "lock";
+
+/// The longest pause between two checks whether a commit is visible.
+const LONGEST_PAUSE: Duration = Duration::from_millis(512);
+
+impl Step<'_> {
+    /// Delivers the next chunk. Returns false if it must be read again.
+    pub(super) async fn read_chunk(
+        &mut self,
+        layout: &Layout,
+        mut job: Job,
+    ) -> Result<bool, ClientError> {
+        let (name, definition) = (self.name, &layout.definition);
+        if !is_exact(&job, definition) && job.cursor.began.is_none() {
+            // Inserts will be left to the stream, so the mark that voids earlier rows must precede them.
+            self.begin_batch(layout, Reach::All).await?.end(&mut self.source.cx, false)?;
+            job = self.source.cx.jobs.job(name).cloned().unwrap_or_default();
+        }
+        self.open_window(layout).await?;
+        let MySqlSource { cx, schedule, tracker, .. } = &mut *self.source;
+        let limit = schedule.select(name).limit.min(cx.shared().chunk_rows);
+        let all = select(
+            name,
+            definition,
+            &Tracker::newest_shape(cx, name, definition),
+            job.condition.as_deref(),
+        );
+        let sql = select_chunk(all, definition, job.cursor.frontier.as_deref(), limit);
+        let fetched = fetch(tracker.catalog.session().await?, layout, &sql, limit).await?;
+        schedule.select(name).limit = fetched.next_limit();
+        if !fetched.advances(layout, &job) {
+            let why = "a key cannot be decoded, or does not sort as it compares";
+            return Err(ClientError::Server(0, why.to_owned()));
+        }
+        self.source.catch_up().await?;
+        let chunk = self.close_window(&job).and_then(|window| fetched.merge(window, layout, &job));
+        let Some(chunk) = chunk else { return Ok(false) };
+        let last = match chunk.is_last && !chunk.rows.is_empty() {
+            true => Some(self.last_mark(&job).await?),
+            false => None,
+        };
+        let mut batch = self.begin_batch(layout, chunk.reach).await?;
+        let cx = &mut self.source.cx;
+        for (row, left) in chunk.rows.iter().zip((0..chunk.rows.len()).rev()) {
+            batch.row(cx, layout, row, last.filter(|_| left == 0)).await?;
+        }
+        batch.job.cursor.frontier = chunk.frontier;
+        batch.end(cx, chunk.is_last)?;
+        Ok(true)
+    }
+
+    /// Delivers a table without an ordered key, read in one transaction. That needs an exact log
+    /// position, which MySQL gives only if the table is briefly unchanged. Returns false if the
+    /// table changed and must be read again.
+    pub(super) async fn read_whole(
+        &mut self,
+        layout: &Layout,
+        job: &Job,
+    ) -> Result<bool, ClientError> {
+        let (name, definition) = (self.name, &layout.definition);
+        let (mut reader, mut lock) = (self.source.tracker.catalog.endpoint.reader().await?, None);
+        self.open_window(layout).await?;
+        if reader.flavor == Flavor::MySql && self.source.schedule.select(name).needs_lock() {
+            lock = self.lock().await?;
+        }
+        reader.query("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
+        let (point, is_exact) = match reader.flavor {
+            Flavor::MariaDb => (snapshot_location(&mut reader).await?, true),
+            Flavor::MySql => (log_end(&mut reader).await?, lock.is_some()),
+        };
+        drop(lock);
+        // From here on DDL waits, so the definition cannot change.
+        reader.query(&format!("SELECT 1 FROM {} LIMIT 1", name.sql())).await?;
+        self.source.run_to(&point).await?;
+        if !self.close_window(job).is_some_and(|window| is_exact || window.is_quiet()) {
+            return Ok(false);
+        }
+        let shape = Tracker::newest_shape(&self.source.cx, name, definition);
+        reader.start(&select(name, definition, &shape, job.condition.as_deref())).await?;
+        self.source.cx.jobs.change_job(name, restart);
+        let mut next = reader.next_row().await?;
+        let last = if next.is_some() { Some(self.last_mark(job).await?) } else { None };
+        let mut batch = self.begin_batch(layout, Reach::All).await?;
+        batch.may_split = true;
+        let cx = &mut self.source.cx;
+        while let Some(row) = next {
+            // Rows are written, so a failure must restart the task.
+            next = reader.next_row().await.map_err(ConnectorError::from)?;
+            batch
+                .row(cx, layout, &selected_row(layout, &row)?, last.filter(|_| next.is_none()))
+                .await?;
+        }
+        batch.end(cx, true)?;
+        Ok(true)
+    }
+
+    async fn begin_batch(&mut self, layout: &Layout, reach: Reach) -> Result<Batch> {
+        let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
+        let table = tracker.table_at(cx, &log.progress.at, self.name, &layout.definition)?.table;
+        Batch::begin(cx, &log.progress.at, table, reach).await
+    }
+
+    /// Starts collecting the table's streamed changes, and waits until queries see all earlier
+    /// changes.
+    async fn open_window(&mut self, layout: &Layout) -> Result<()> {
+        const WARNING: &str = "invisible commit";
+        let source = &mut *self.source;
+        let (location, seen) = (source.log.progress.at.clone(), source.log.progress.seen.clone());
+        source.log.window = Some(Window::new(self.name, &layout.definition));
+        source.tracker.undisturbed = Some(self.name.clone());
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let later = source.log.window.as_ref().map_or(0, |window| window.transactions);
+            if is_visible(source.tracker.catalog.session().await?, &location, &seen, later).await? {
+                source.cx.warnings.clear(WARNING, "");
+                return Ok(());
+            }
+            if pause == LONGEST_PAUSE {
+                let text = "a snapshot waits for a commit that is logged and not visible, as when a \
+                            semi-synchronous replica is missing";
+                source.cx.warnings.raise(WARNING, "", text.to_owned());
+            }
+            let until = Instant::now() + pause;
+            while Instant::now() < until {
+                source.read_and_tick(pause).await?;
+            }
+            pause = LONGEST_PAUSE.min(2 * pause);
+        }
+    }
+
+    /// Returns the collected changes, unless they are incomplete or the job has changed meanwhile.
+    fn close_window(&mut self, job: &Job) -> Option<Window> {
+        let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
+        let is_intact = tracker.undisturbed.take().is_some() && cx.jobs.job(self.name) == Some(job);
+        log.window.take().filter(|window| is_intact && !window.is_void)
+    }
+
+    /// Returns the mark of the table's last row, which ends the first snapshot if all its later
+    /// tables are empty.
+    async fn last_mark(&mut self, job: &Job) -> Result<SnapshotMark> {
+        if !job.is_first {
+            return Ok(SnapshotMark::Incremental);
+        }
+        let MySqlSource { cx, tracker, .. } = &mut *self.source;
+        for empty_tables in 0.. {
+            let is_later =
+                |(name, other): &(&TableName, &Job)| other.is_first && *name != self.name;
+            let Some((name, other)) = cx.jobs.waiting().filter(is_later).nth(empty_tables) else {
+                break;
+            };
+            let condition = other.condition.as_deref().unwrap_or("TRUE");
+            let sql = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 1", name.sql());
+            if tracker
+                .catalog
+                .session()
+                .await?
+                .optional(&sql)
+                .await?
+                .is_some_and(|rows| !rows.is_empty())
+            {
+                return Ok(SnapshotMark::LastOfTable);
+            }
+        }
+        Ok(SnapshotMark::Last)
+    }
+
+    /// Takes a read lock on the table, waiting up to a second for its writers. Writers do not queue
+    /// behind this request. Returns the connection that holds the lock, or `None` if the lock was
+    /// not granted.
+    async fn lock(&mut self) -> Result<Option<Connection>> {
+        let (mut lock, name) = (self.source.tracker.catalog.endpoint.connect().await?, self.name);
+        lock.query("SET lock_wait_timeout = 1").await?;
+        match lock.query(&format!("LOCK TABLES {} READ", name.sql())).await {
+            Ok(_) => return Ok(Some(lock)),
+            Err(error) if error.is_denied() => {
+                let what = format!(
+                    "{name} has no usable key and changes all the time, so its snapshot needs a brief lock"
+                );
+                let grant = format!("LOCK TABLES ON {}.*", Engine::MySql.quoted(&name.database));
+                let error = preflight::denied(&mut lock, what, [grant]).await?;
+                let text = format!("{}: {}; {}", error.code, error.what, error.remedy);
+                self.source.cx.warnings.raise(LOCK_WARNING, name, text);
+            }
+            Err(_) => {}
+        }
+        Ok(None)
+    }
+}
+
+async fn fetch(
+    session: &mut Connection,
+    layout: &Layout,
+    sql: &str,
+    limit: usize,
+) -> Result<Fetched, ClientError> {
+    let (mut fetched, mut count) = (Fetched::default(), 0);
+    session.start(sql).await?;
+    while let Some(row) = session.next_row().await? {
+        count += 1;
+        if fetched.bytes < MAX_CHUNK_BYTES {
+            let row = selected_row(layout, &row)?;
+            fetched.bytes += row.iter().map(Field::size).sum::<usize>();
+            fetched.rows.push(row);
+        }
+    }
+    fetched.is_last = count < limit && count == fetched.rows.len();
+    Ok(fetched)
+}

@@ -1,0 +1,89 @@
+//! Decides which table is read next, and when a failed attempt is repeated. No I/O.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use highwater_cdc::source::Jobs;
+
+use crate::name::TableName;
+use crate::tracking::Cursor;
+
+/// The number of rows in a table's first chunk, when the row size is not known yet.
+const FIRST_CHUNK_ROWS: usize = 256;
+
+/// The number of failed attempts after which a table without a key is briefly locked.
+const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
+
+/// The state of the running snapshot that is not stored.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    name: TableName,
+    /// The number of consecutive attempts that had to be repeated.
+    pub(super) failures: u32,
+    /// The greatest number of rows in the next chunk.
+    pub(super) limit: usize,
+    /// Whether the stream has caught up and the definition was checked since the last failure.
+    pub(super) is_checked: bool,
+    not_before: Instant,
+}
+
+impl Reading {
+    pub(super) const fn needs_lock(&self) -> bool {
+        self.failures >= ATTEMPTS_WITHOUT_LOCK
+    }
+}
+
+/// The order and the pace of the snapshot jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    reading: Option<Reading>,
+    /// The tables that wait for all others, because they change too often to be read now.
+    deferred: BTreeSet<TableName>,
+}
+
+impl Schedule {
+    /// Returns the table whose job runs next, if one is due.
+    pub(crate) fn next(&mut self, jobs: &Jobs<TableName, Cursor>) -> Option<TableName> {
+        self.reading.take_if(|reading| jobs.job(&reading.name).is_none());
+        self.deferred.retain(|name| jobs.job(name).is_some());
+        let mut names = jobs.runnable().map(|(name, _)| name);
+        let name =
+            names.clone().find(|name| !self.deferred.contains(*name)).or_else(|| names.next())?;
+        let waits = self.current(name).is_some_and(|reading| reading.not_before > Instant::now());
+        (!waits).then(|| name.clone())
+    }
+
+    /// Returns the state of a table's snapshot, if it is the one that ran last.
+    pub(super) fn current(&self, name: &TableName) -> Option<&Reading> {
+        self.reading.as_ref().filter(|reading| reading.name == *name)
+    }
+
+    /// Makes a table the one that is being read.
+    pub(crate) fn select(&mut self, name: &TableName) -> &mut Reading {
+        self.reading.take_if(|reading| reading.name != *name);
+        self.reading.get_or_insert_with(|| Reading {
+            name: name.clone(),
+            failures: 0,
+            limit: FIRST_CHUNK_ROWS,
+            is_checked: false,
+            not_before: Instant::now(),
+        })
+    }
+
+    /// Counts a failed attempt, and pauses before the next. A table that is read whole lets the
+    /// others go first once a lock has not helped.
+    pub(super) fn retry_later(&mut self, name: &TableName, is_read_whole: bool) {
+        let reading = self.select(name);
+        (reading.failures, reading.is_checked) = (reading.failures.saturating_add(1), false);
+        reading.not_before = Instant::now() + Duration::from_millis(10 << reading.failures.min(9));
+        if is_read_whole && reading.failures > ATTEMPTS_WITHOUT_LOCK + 1 {
+            self.deferred.insert(name.clone());
+        }
+    }
+
+    /// Returns the reason that a table's job makes no progress, for the status.
+    pub(crate) fn obstacle(&self, name: &TableName) -> Option<String> {
+        let failures = self.current(name)?.failures;
+        (failures > 2).then(|| format!("repeated {failures} times because the table changed"))
+    }
+}

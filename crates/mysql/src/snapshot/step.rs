@@ -1,0 +1,131 @@
+//! Takes one step of a snapshot job, and handles its failure.
+
+use highwater_cdc::source::{Cleanup, Ending, Stamp, after_last_row};
+use highwater_connector::{ConnectorError, Retry};
+use highwater_database::mysql::ClientError;
+
+use super::Order;
+use super::batch::Batch;
+use super::read::LOCK_WARNING;
+use crate::error::Result;
+use crate::name::TableName;
+use crate::output::{SourceBlock, Table};
+use crate::source::MySqlSource;
+use crate::tracking::{Job, Known, Reach, Vantage, end_jobs, next_point, restart, table_read};
+
+/// The server's error for a table whose tablespace is discarded.
+const DISCARDED: u16 = 1814;
+
+/// The next step of a table's current job.
+pub(crate) struct Step<'a> {
+    pub(crate) source: &'a mut MySqlSource,
+    pub(crate) name: &'a TableName,
+}
+
+impl Step<'_> {
+    /// Takes the step. Returns false if it made no progress.
+    pub(crate) async fn run(mut self) -> Result<bool> {
+        let name = self.name;
+        let MySqlSource { cx, schedule, .. } = &mut *self.source;
+        if schedule.current(name).is_none() {
+            // The keys that a restart found belong to one table.
+            cx.output.delivered.clear();
+        }
+        let has_begun = cx.jobs.job(name).is_some_and(|job| job.cursor.began.is_some());
+        if !std::mem::replace(&mut schedule.select(name).is_checked, true) || !has_begun {
+            self.check_definition().await?;
+        }
+        let MySqlSource { cx, schedule, tracker, log, .. } = &mut *self.source;
+        let job = cx.jobs.job(name).filter(|_| schedule.next(&cx.jobs).as_ref() == Some(name));
+        let Some(job) = job.cloned() else { return Ok(true) };
+        if job.cursor.is_read {
+            return self.sweep(&job).await.map(|()| true);
+        }
+        let Some(known) = cx.state.tables().get(name).filter(|known| **known != Known::Sequence)
+        else {
+            if job.is_optional() || cx.shared().is_per_table {
+                end_jobs(cx, name);
+            } else {
+                // The table is gone, and an empty snapshot tells consumers so.
+                let table = Table::without_columns(cx, name)?;
+                Batch::begin(cx, &log.progress.at, table, Reach::All).await?.end(cx, true)?;
+            }
+            return Ok(true);
+        };
+        let Some(definition) = known.traced().cloned() else {
+            let error = ClientError::Server(1146, format!("{name} cannot be found"));
+            return self.failed(error).await.map(|()| false);
+        };
+        let is_read_whole = Order::of(&definition) == Order::None;
+        let layout = tracker.catalog.layout(definition, Vec::new()).await?;
+        let outcome = match is_read_whole {
+            true => self.read_whole(&layout, &job).await,
+            false => self.read_chunk(&layout, job).await,
+        };
+        self.source.log.window = None;
+        match outcome {
+            Ok(true) => {
+                self.source.schedule.select(name).failures = 0;
+                self.source.cx.warnings.clear(LOCK_WARNING, name);
+                return Ok(true);
+            }
+            Ok(false) => self.source.schedule.retry_later(name, is_read_whole),
+            Err(error) => self.failed(error).await?,
+        }
+        Ok(false)
+    }
+
+    /// Catches up with the log, and compares the table's definition with the dictionary, which also
+    /// shows the changes that were not logged. Returns true if the definition changed.
+    async fn check_definition(&mut self) -> Result<bool> {
+        let before = self.source.cx.state.tables().get(self.name).cloned();
+        self.source.catch_up().await?;
+        let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
+        tracker.check(cx, &Vantage::current(&log.progress.at), self.name).await?;
+        Ok(cx.state.tables().get(self.name) != before.as_ref())
+    }
+
+    /// Handles a failed snapshot query. A query fails if the table was altered after the stream's
+    /// position, or without being logged.
+    async fn failed(&mut self, error: ClientError) -> Result<()> {
+        let ClientError::Server(number, _) = error else { return Err(error.into()) };
+        let (name, error) = (self.name, ConnectorError::from(error));
+        let is_changed = self.check_definition().await?;
+        let MySqlSource { cx, schedule, .. } = &mut *self.source;
+        let Some(job) = cx.jobs.job(name) else { return Ok(()) };
+        let may_pass =
+            is_changed || error.retry == Retry::Backoff || schedule.select(name).failures < 2;
+        let what = format!("the snapshot of {name} failed: {}", error.what);
+        // The import of a tablespace causes the next snapshot.
+        if may_pass && number != DISCARDED {
+            schedule.retry_later(name, false);
+        } else if job.request.is_some() || number == DISCARDED {
+            tracing::warn!(code = error.code, "{what}");
+            cx.jobs.end(name, Ending::Failed, Some(error.what));
+        } else {
+            return Err(ConnectorError { what, ..error });
+        }
+        Ok(())
+    }
+
+    /// Writes a tombstone for each key in the table's topic that the snapshot did not deliver (rule R7).
+    async fn sweep(&mut self, job: &Job) -> Result<()> {
+        let (MySqlSource { cx, log, .. }, name) = (&mut *self.source, self.name);
+        // The settings may have changed after the rows were read.
+        if after_last_row(cx.shared(), table_read(job, cx.shared(), true)) == Cleanup::Tombstones {
+            // Delivered keys are recognized by their generation and position.
+            let began =
+                job.cursor.began.clone().filter(|began| began.generation == cx.output.generation());
+            let Some(began) = began else {
+                cx.jobs.change_job(name, restart);
+                return Ok(());
+            };
+            let (location, table) = (&log.progress.at, Table::without_columns(cx, name)?);
+            let mut stamp = Stamp::new(next_point(cx, location));
+            cx.write_tombstones(&table.schema, began.point, &mut stamp, SourceBlock::at(location))
+                .await?;
+        }
+        cx.jobs.end(name, Ending::Completed, None);
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! The running source, whose parts the shared loop of `highwater_cdc::source` drives.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::source::{self, CapturedTables, DatabaseSource, Entry, Status, tick};
+use highwater_cdc::task::now_us;
+use highwater_connector::SourceOffset;
+
+use crate::changes::LogReader;
+use crate::error::Result;
+use crate::monitor::Monitor;
+use crate::name::TableName;
+use crate::offset::Location;
+use crate::snapshot::{Schedule, Step};
+use crate::startup;
+use crate::tracking::{Captured, Cursor, Header, Known, Tracker};
+
+/// The longest wait for more of the log while the stream catches up.
+const WAIT: Duration = Duration::from_millis(50);
+
+/// The output, the offset, the stored state and the jobs.
+pub(crate) type Context = source::Context<MySqlSource>;
+
+/// One reader of a server's binary log.
+pub struct MySqlSource {
+    pub(crate) cx: Context,
+    pub(crate) log: LogReader,
+    pub(crate) tracker: Tracker,
+    pub(crate) schedule: Schedule,
+    pub(crate) monitor: Monitor,
+    /// Whether the table descriptions have been brought up to date in this run.
+    pub(crate) is_described: bool,
+}
+
+impl MySqlSource {
+    /// Reads every transaction that the server has logged by now.
+    pub(crate) async fn catch_up(&mut self) -> Result<()> {
+        let end = self.tracker.catalog.log_end().await?;
+        self.run_to(&end).await
+    }
+
+    /// Reads the log up to `end`, and no further.
+    pub(crate) async fn run_to(&mut self, end: &Location) -> Result<()> {
+        while self.log.progress.at < *end {
+            self.read_and_tick(WAIT).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles one transaction or waits up to `wait` for one, within a long step.
+    pub(crate) async fn read_and_tick(&mut self, wait: Duration) -> Result<()> {
+        if !self.log.step(&mut self.cx, &mut self.tracker).await? {
+            self.cx.flush().await?;
+            self.log.wait(wait).await?;
+        } else if self.cx.is_full() {
+            self.cx.flush().await?;
+        }
+        tick(self).await
+    }
+}
+
+impl CapturedTables<TableName> for MySqlSource {
+    fn captured(&self) -> Vec<TableName> {
+        Captured(&self.cx).captured()
+    }
+
+    fn may_appear(&self, name: &TableName) -> bool {
+        self.cx.settings.filter.matches(name)
+    }
+}
+
+#[async_trait]
+impl DatabaseSource for MySqlSource {
+    type Cursor = Cursor;
+    type TableState = Known;
+    type Header = Header;
+    type Entry = Entry<TableName, Known, Cursor, Header>;
+    type LogEnd = Location;
+
+    async fn open(context: Context, stored: Option<SourceOffset>) -> Result<Self> {
+        startup::open(context, stored.as_ref()).await
+    }
+
+    fn context(&mut self) -> &mut Context {
+        &mut self.cx
+    }
+
+    async fn read_changes(&mut self, wait: Duration) -> Result<()> {
+        let Self { cx, log, tracker, .. } = self;
+        if !std::mem::replace(&mut self.is_described, true) {
+            // This waits for the loop, because the ids must be stored before descriptions name them.
+            tracker.describe_all(cx, &log.progress.at)?;
+            cx.checkpoint().await?;
+        }
+        if !log.step(cx, tracker).await? {
+            log.wait(wait).await?;
+        }
+        while !cx.is_full() && log.step(cx, tracker).await? {}
+        Ok(())
+    }
+
+    fn next_job(&mut self) -> Option<TableName> {
+        self.schedule.next(&self.cx.jobs)
+    }
+
+    async fn read_chunk(&mut self, table: &TableName) -> Result<bool> {
+        Step { source: self, name: table }.run().await
+    }
+
+    async fn log_end(&mut self) -> Result<Location> {
+        let end = self.tracker.catalog.log_end().await?;
+        self.run_to(&end).await?;
+        self.tracker.check_all(&mut self.cx, &self.log.progress.at).await?;
+        Ok(end)
+    }
+
+    async fn has_passed(&mut self, end: &Location) -> Result<bool> {
+        Ok(self.log.progress.at >= *end)
+    }
+
+    fn status(&mut self) -> Status {
+        let Self { cx, log, tracker, monitor, .. } = self;
+        tracker.catalog.close_if_idle();
+        tracker.update_warnings(cx);
+        monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
+        let at = &log.progress.at;
+        let age = cx.offset.time.map(|time| (now_us() / 1_000_000 - time).max(0));
+        let is_busy = std::mem::take(&mut log.is_busy);
+        let activity = match age.filter(|_| is_busy) {
+            Some(seconds) => format!("reading changes at {at}, committed {seconds} s ago"),
+            None => format!("waiting for changes at {at}"),
+        };
+        let server = tracker.catalog.endpoint.server.clone();
+        let mut facts = vec![("binlog_position", at.to_string()), ("server", server)];
+        let gtids = cx.offset.gtids.as_ref().filter(|gtids| !gtids.is_empty());
+        facts.extend(gtids.map(|gtids| ("gtids", gtids.to_string())));
+        facts.extend(
+            monitor.backlog.bytes_after(at).map(|bytes| ("behind_bytes", bytes.to_string())),
+        );
+        Status::new(activity, facts)
+    }
+
+    fn snapshot_obstacle(&self, table: &TableName) -> Option<String> {
+        self.schedule.obstacle(table)
+    }
+}

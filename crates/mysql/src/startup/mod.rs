@@ -1,0 +1,117 @@
+//! Checks the server, finds the start position, and lists the tables. Uses every other folder.
+
+mod recovery;
+
+use std::sync::Arc;
+
+use highwater_cdc::source::{CapturedTables as _, SnapshotMode};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, SourceOffset};
+
+use crate::catalog::{Catalog, server_log};
+use crate::changes::{LogReader, Progress};
+use crate::client::{Dump, Endpoint};
+use crate::error::{Result, code, while_stopped};
+use crate::monitor::Monitor;
+use crate::offset::resume::ServerLog;
+use crate::offset::{Offset, Start};
+use crate::preflight::{self, Occasion};
+use crate::snapshot::Schedule;
+use crate::source::{Context, MySqlSource};
+use crate::tracking::{Captured, Era, Tracker, Vantage, queue_again};
+
+/// The binary log, opened at the point from which the task continues.
+struct Opened {
+    offset: Offset,
+    start: Start,
+    dump: Dump,
+}
+
+/// Opens the source, and queues the snapshots that are due.
+pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Result<MySqlSource> {
+    let settings = Arc::clone(&cx.settings);
+    let stored = preflight::stored_offset(&settings, stored)?;
+    let mut session = settings.login.connect().await?;
+    let occasion = if stored.is_none() { Occasion::FirstStart } else { Occasion::Restart };
+    let report = preflight::inspect(&settings, &mut session, occasion).await?;
+    report.check()?;
+    let endpoint = Endpoint::new(&settings, &session, report.variables.folds_case());
+    let log = server_log(&mut session).await?;
+    let Opened { offset, start, dump } = open_log(&endpoint, &log, stored.as_ref()).await?;
+    let doubt = stored.as_ref().filter(|_| !offset.is_first).and_then(|stored| log.doubt(stored));
+    cx.warnings.replace("position", doubt);
+    let is_other_server = stored.as_ref().is_some_and(|stored| stored.server != offset.server);
+    match stored {
+        None => cx.begin(offset, false).await,
+        // Positions of another log do not continue the old ones (rule P5).
+        Some(stored) if is_other_server || stored.is_first != offset.is_first => {
+            cx.begin(Offset { partial: None, ..offset }, true).await
+        }
+        Some(_) => cx.resume(offset).await,
+    }
+    .map_err(advise_on_lost_state)?;
+
+    let era = Era::of(&cx.output.history, &log.end(), is_other_server);
+    let mut tracker = Tracker::new(Catalog::new(endpoint, &mut session).await?, era);
+    drop(session);
+    let progress = Progress::new(dump.assembler.at.clone(), &cx.offset, &start, &log);
+    let mut schedule = Schedule::default();
+    recovery::recover(&mut cx, &mut schedule).await?;
+    let vantage =
+        Vantage { location: progress.at.clone(), start, is_current: progress.at >= log.end() };
+    tracker.open(&mut cx, &vantage).await?;
+    if cx.offset.is_first && !cx.jobs.is_idle() {
+        cx.jobs.notify(None, "STARTED", &[]);
+    }
+    if settings.shared.snapshot == SnapshotMode::Always && cx.jobs.is_idle() {
+        for name in Captured(&cx).captured() {
+            queue_again(&mut cx, &name, "snapshot.mode is always");
+        }
+    }
+    let monitor = Monitor::start(&settings, log.files, report.warnings());
+    Ok(MySqlSource {
+        cx,
+        log: LogReader::new(dump, progress),
+        tracker,
+        schedule,
+        monitor,
+        is_described: false,
+    })
+}
+
+/// Opens the binary log at the stored offset, or at its end for a first start.
+async fn open_log(endpoint: &Endpoint, log: &ServerLog, stored: Option<&Offset>) -> Result<Opened> {
+    let open_at = async |offset: &Offset| {
+        let start = log.start(offset)?;
+        let dump = endpoint.follow(&start).await?;
+        Ok::<_, ConnectorError>(Opened { offset: log.offset_at(offset, &start), start, dump })
+    };
+    if let Some(stored) = stored {
+        // Nothing was delivered before the tables were listed.
+        let may_start_over = endpoint.settings.shared.snapshot.may_start_over() || stored.is_first;
+        match open_at(stored).await {
+            Err(error) if may_start_over && [code::PURGED, code::RESET].contains(&error.code) => {
+                tracing::warn!(
+                    code = error.code,
+                    "{}; starting over with a new snapshot",
+                    error.what
+                );
+            }
+            opened => return opened,
+        }
+    }
+    open_at(&log.first_offset()).await
+}
+
+/// Replaces the advice to start over, because the binary log does not need the lost state.
+fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
+    if error.code != code::STATE {
+        return error;
+    }
+    let commands = while_stopped(&format!(
+        "offsets set {CONNECTOR_NAME} --remove state --reason 'state lost'"
+    ));
+    let remedy = format!(
+        "restore the topic; or forget unfinished snapshots and accept the tables as they are now: {commands}"
+    );
+    ConnectorError { remedy, ..error }
+}

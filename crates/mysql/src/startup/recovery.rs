@@ -1,0 +1,108 @@
+//! Finds the snapshot records that reached the log after the stored offset.
+//!
+//! Without that knowledge the chunk is read again, and the changes of its keys are delivered as well.
+
+use std::ops::ControlFlow;
+
+use highwater_cdc::source::{Cleanup, Ending, before_first_row};
+use highwater_connector::{LoggedRecord, RecordPath};
+use serde_json::Value;
+
+use crate::error::Result;
+use crate::output::topic;
+use crate::schema::Definition;
+use crate::snapshot::{Order, Schedule};
+use crate::source::Context;
+use crate::tracking::{Began, Intent, Job, Known, Reach, table_read};
+
+pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result<()> {
+    let unconfirmed =
+        cx.jobs.waiting().find_map(|(name, job)| Some((name.clone(), job.cursor.intent.clone()?)));
+    let Some((name, intent)) = unconfirmed else { return Ok(()) };
+    cx.jobs.change_job(&name, |job| job.cursor.intent = None);
+    // Other paths have keys, or topics, that the source does not know.
+    if cx.shared().options.path != RecordPath::Direct || intent.generation != cx.output.generation()
+    {
+        return Ok(());
+    }
+    let definition =
+        cx.state.tables().get(&name).and_then(Known::definition).cloned().unwrap_or_default();
+    let topic = topic(&mut cx.output, &name)?;
+    if cx.shared().is_per_table {
+        if Order::of(&definition) != Order::None {
+            schedule.select(&name);
+            cx.load_delivered(&topic, &intent.point).await?;
+        }
+        return Ok(());
+    }
+    let mut last = None;
+    let mut take = |record: LoggedRecord| {
+        match record.hw.as_ref().filter(|hw| hw.generation == intent.generation) {
+            Some(hw) if hw.position > intent.point => return ControlFlow::Continue(()),
+            Some(hw) if hw.position == intent.point => last = Some(record),
+            _ => {}
+        }
+        ControlFlow::Break(())
+    };
+    cx.store.read_newest_first(&topic, &mut take).await?;
+    let (settings, mut is_complete) = (&cx.settings.shared, false);
+    cx.jobs.change_job(&name, |job| {
+        let has_marks =
+            before_first_row(settings, table_read(job, settings, true)) == Cleanup::BeginMark;
+        is_complete = continue_after(job, intent, last.as_ref(), &definition, has_marks);
+    });
+    if is_complete {
+        cx.jobs.end(&name, Ending::Completed, None);
+    }
+    Ok(())
+}
+
+/// Advances a snapshot job's progress to `last`, the last record of its interrupted chunk that
+/// reached the trail. Returns true if that completes the table.
+fn continue_after(
+    job: &mut Job,
+    intent: Intent,
+    last: Option<&LoggedRecord>,
+    definition: &Definition,
+    has_marks: bool,
+) -> bool {
+    let json = |bytes: Option<&[u8]>| {
+        serde_json::from_slice::<Value>(bytes.unwrap_or_default()).unwrap_or_default()
+    };
+    let Some(last) = last else {
+        job.cursor.reach = intent.reach;
+        return false;
+    };
+    let (op, key) = (json(last.value.as_deref())["op"].take(), json(last.key.as_deref()));
+    let marks =
+        u64::from(job.cursor.began.is_none() && has_marks) + u64::from(op == "snapshot_end");
+    let rows = last.hw.as_ref().map_or(0, |hw| (hw.index + 1).saturating_sub(marks));
+    let text = |name: &String| {
+        key.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let key = definition
+        .key
+        .iter()
+        .map(text)
+        .collect::<Option<Vec<_>>>()
+        .filter(|_| Order::of(definition) != Order::None);
+    if op == "snapshot_end" || key.is_some() {
+        job.rows += rows;
+        job.cursor
+            .began
+            .get_or_insert(Began { point: intent.point, generation: intent.generation });
+    }
+    // Changes follow a chunk only once it is complete, and then its last row is the job's reach.
+    let is_exact = intent.reach != Reach::All && Order::of(definition) == Order::Known;
+    if let Some(key) = key {
+        if is_exact
+            && intent.reach == job.cursor.frontier.clone().map_or(Reach::Nothing, Reach::UpTo)
+        {
+            job.cursor.reach = Reach::UpTo(key.clone());
+        }
+        job.cursor.frontier = Some(key);
+    } else if op == "snapshot_begin" && is_exact && job.condition.is_none() {
+        job.cursor.reach = intent.reach;
+    }
+    op == "snapshot_end"
+}

@@ -1,0 +1,249 @@
+//! Stores definitions, and tells consumers of each new shape before its first row (rules R4 and R9).
+
+use highwater_cdc::schema::{SchemaAction, SchemaChange, SchemaHistory};
+use highwater_cdc::source::NoRow;
+use highwater_cdc::task::now_us;
+use highwater_cdc::{Op, Origin};
+
+use super::stale::Stale;
+use super::{Known, Tracker};
+use crate::binlog::event::Event;
+use crate::error::Result;
+use crate::name::TableName;
+use crate::offset::Location;
+use crate::output::{Ddl, Described, Open, Shape, SourceBlock, Table};
+use crate::schema::Definition;
+use crate::source::Context;
+
+/// A position that sorts after that of every description.
+const NEWEST: &str = "~~";
+
+/// The prefix of the positions in table descriptions. A reset or another server starts its
+/// positions over, so each new binary log gets a prefix that sorts after the earlier ones.
+#[derive(Debug, Default)]
+pub(crate) struct Era(u32);
+
+impl Era {
+    /// Returns the era of the binary log that ends at `end`.
+    pub(crate) fn of(history: &SchemaHistory, end: &Location, is_other_server: bool) -> Self {
+        let newest = history.tables().filter_map(|table| history.newest(table));
+        let Some(newest) = newest.map(|table| table.from_position.clone()).max() else {
+            return Self::default();
+        };
+        let era = Self(
+            newest.strip_prefix('~').and_then(|rest| rest.get(..6)?.parse().ok()).unwrap_or(0),
+        );
+        let is_new_log = is_other_server || newest > era.position(&(end.sortable() + NEWEST));
+        Self(era.0 + u32::from(is_new_log))
+    }
+
+    pub(super) fn position(&self, position: &str) -> String {
+        match self.0 {
+            0 => position.to_owned(),
+            number => format!("~{number:06}/{position}"),
+        }
+    }
+}
+
+/// Returns the position of the next step at `location`. It sorts after the transaction that ends
+/// there, and before the next one.
+fn peek_point(cx: &Context, location: &Location) -> String {
+    format!("{}s{:08}", location.sortable(), cx.state.header().own.steps + 1)
+}
+
+/// Takes the position of the next step at `location`.
+pub(crate) fn next_point(cx: &mut Context, location: &Location) -> String {
+    let point = peek_point(cx, location);
+    cx.state.header_mut().own.steps += 1;
+    point
+}
+
+/// Returns the change unless it is a table's first description, which rows and snapshots imply.
+fn announced(described: &Described) -> Option<&SchemaChange> {
+    described.change.as_ref().filter(|change| !change.is_creation())
+}
+
+impl Tracker {
+    /// Applies the column rules as they are after all stored descriptions.
+    pub(crate) fn newest_shape<'a>(
+        cx: &Context,
+        name: &'a TableName,
+        definition: &'a Definition,
+    ) -> Shape<'a> {
+        Shape::new(&cx.settings, &cx.output.history, name, definition, (NEWEST, 0))
+    }
+
+    /// Sets or removes a table's definition. The defaults of hidden columns are not stored, because
+    /// they are values of those columns (rule R10).
+    pub(super) fn store(&mut self, cx: &mut Context, name: &TableName, mut known: Option<Known>) {
+        if let Some(Known::Exact(definition) | Known::Later(definition)) = &mut known {
+            let shape = Self::newest_shape(cx, name, definition);
+            let is_hidden =
+                |index: &usize| shape.columns[*index].is_excluded || shape.hides(*index);
+            for index in (0..shape.columns.len()).filter(is_hidden).collect::<Vec<_>>() {
+                definition.columns[index].default = None;
+            }
+        }
+        self.maps.forget(name);
+        cx.state.set_table(name, known);
+    }
+
+    /// Describes a table at the next event of a transaction.
+    pub(super) fn describe_in(
+        &mut self,
+        cx: &mut Context,
+        open: &Open,
+        name: &TableName,
+        definition: &Definition,
+    ) -> Result<Described> {
+        let at = (&*self.era.position(open.position()), open.index);
+        let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
+        self.review(cx, name, &shape, &open.end)?;
+        shape.describe(&cx.settings, &mut cx.output, at, open.after(open.index))
+    }
+
+    /// Returns the table version for the rows of `event`, after a `ddl` record if consumers lack it.
+    pub(crate) fn table_for_rows(
+        &mut self,
+        cx: &mut Context,
+        open: &mut Open,
+        event: &Event,
+        name: &TableName,
+        definition: &Definition,
+    ) -> Result<Table> {
+        let described = self.describe_in(cx, open, name, definition)?;
+        if let change @ Some(_) = announced(&described) {
+            open.emit_ddl(cx, &described.table, &Ddl { logged: None, change }, event)?;
+        }
+        Ok(described.table)
+    }
+
+    /// Returns the table version between two transactions, after a `ddl` record if consumers lack it.
+    pub(crate) fn table_at(
+        &self,
+        cx: &mut Context,
+        location: &Location,
+        name: &TableName,
+        definition: &Definition,
+    ) -> Result<Described> {
+        let (point, position) = (peek_point(cx, location), cx.position());
+        let at = (&*self.era.position(&point), 0);
+        let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
+        show_warnings(cx, name, &shape);
+        let described = shape.describe(&cx.settings, &mut cx.output, at, position.clone())?;
+        if described.is_fresh || described.change.is_some() {
+            next_point(cx, location);
+        }
+        if let Some(change) = announced(&described).filter(|_| !cx.shared().is_per_table) {
+            let statement = &Ddl { logged: None, change: Some(change) }.statement(name);
+            let op: Op<'_, NoRow> = Op::Ddl { statement, is_inferred: true, change: Some(change) };
+            let origin = Origin { position: &point, time_us: now_us(), ..Origin::default() };
+            let source = SourceBlock::at(location);
+            cx.output.change(&described.table.schema, op, origin, source, |_| position.clone())?;
+            cx.end_batch();
+        }
+        Ok(described)
+    }
+
+    /// Brings the descriptions up to date with the stored definitions and the column rules. A table
+    /// with hidden columns is described even without rows, so that the rules can follow its renames.
+    pub(crate) fn describe_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
+        for (name, known) in cx.state.tables().clone() {
+            let Some(definition) = known.traced() else { continue };
+            let shape = self.shape_at(cx, location, &name, definition);
+            let newest = cx.output.history.newest(&name.to_string());
+            let lacks_ids = newest.as_ref().is_some_and(|newest| newest.identity.id.is_none());
+            // An estimate must not replace a description that came from a table map.
+            let is_due = match newest.is_some_and(|newest| newest.identity.id == definition.id) {
+                true => matches!(known, Known::Exact(_)),
+                false => lacks_ids || !shape.followed.hidden.is_empty(),
+            };
+            if !is_due || shape.check().is_err() {
+                continue;
+            }
+            let change = self.table_at(cx, location, &name, definition)?.change;
+            if lacks_ids && change.is_some_and(|change| may_be_rename(&change)) {
+                let reason = "a column may have been renamed before it had an id";
+                self.respond(cx, &name, Stale::changed(cx, &name, location, reason).lenient())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Responds to changed column rules. The result must be stored before the tables are described,
+    /// because a new description no longer shows that a column was hidden.
+    pub(super) fn review_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
+        for (name, known) in cx.state.tables().clone() {
+            if let Some(definition) = known.traced() {
+                let shape = self.shape_at(cx, location, &name, definition);
+                self.review(cx, &name, &shape, location)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn shape_at<'a>(
+        &self,
+        cx: &Context,
+        location: &Location,
+        name: &'a TableName,
+        definition: &'a Definition,
+    ) -> Shape<'a> {
+        let at = (&*self.era.position(&peek_point(cx, location)), 0);
+        Shape::new(&cx.settings, &cx.output.history, name, definition, at)
+    }
+
+    /// Shows the warnings about a table's hidden columns, and responds to those that are revealed.
+    fn review(
+        &mut self,
+        cx: &mut Context,
+        name: &TableName,
+        shape: &Shape<'_>,
+        place: &Location,
+    ) -> Result<()> {
+        show_warnings(cx, name, shape);
+        let Some(column) = shape.followed.revealed.first() else { return Ok(()) };
+        let reason = format!("column {column} is no longer hidden");
+        self.respond(cx, name, Stale::changed(cx, name, place, &reason).lenient())
+    }
+}
+
+fn show_warnings(cx: &mut Context, name: &TableName, shape: &Shape<'_>) {
+    const KIND: &str = "hidden columns";
+    match &shape.followed.warnings[..] {
+        [] => cx.warnings.clear(KIND, name),
+        warnings => cx.warnings.raise(KIND, name, warnings.join("; ")),
+    }
+}
+
+/// Returns true if a change removes one column and adds another.
+fn may_be_rename(change: &SchemaChange) -> bool {
+    let mut actions = change.actions.iter();
+    actions.any(|action| matches!(action, SchemaAction::ColumnRemoved { .. }))
+        && actions.any(|action| matches!(action, SchemaAction::ColumnAdded { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::TableDescription;
+
+    use super::*;
+
+    #[test]
+    fn descriptions_of_a_new_log_sort_after_all_earlier_ones() {
+        let (early, late) = (Location::new("b.1", 900), Location::new("b.7", 4));
+        let next = |stored: &str, end: &Location, is_other_server| {
+            let table = TableDescription {
+                from_position: stored.to_owned(),
+                ..TableDescription::default()
+            };
+            Era::of(&SchemaHistory::new(vec![table]), end, is_other_server)
+                .position(&end.sortable())
+        };
+        let stored = late.sortable() + "s00000001";
+        assert_eq!(next(&stored, &late, false), late.sortable());
+        let after_reset = next(&stored, &early, false);
+        assert!(after_reset > stored && next(&after_reset, &early, false) == after_reset);
+        assert!(next(&after_reset, &early, true) > next(&after_reset, &late, false));
+    }
+}

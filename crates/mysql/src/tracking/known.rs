@@ -1,0 +1,171 @@
+//! The definition of a captured table at the stream's position, and its comparison with the
+//! dictionary. No I/O.
+
+use highwater_connector::TableDescription;
+use serde::{Deserialize, Serialize};
+
+use crate::binlog::statement::Alteration;
+use crate::catalog::{DictionaryLookup, Outlook};
+use crate::schema::{Column, Definition, Kind};
+
+/// The reason for a second read after a change that no logged statement explains.
+pub(crate) const UNLOGGED: &str = "its definition changed without a logged statement";
+
+/// A captured table at the stream's position. The JSON is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Known {
+    /// The definition in force.
+    Exact(Definition),
+    /// A definition with estimates in it. It only supplements table maps that have column names.
+    Later(Definition),
+    /// Release 0.2.0 stored this for a table whose definition it could not read.
+    Unknown,
+    /// A sequence, whose rows are not changes.
+    Sequence,
+}
+
+/// A table's definition after the comparison with the dictionary.
+#[derive(Debug)]
+pub(crate) struct Settled {
+    pub(crate) known: Known,
+    /// Whether the columns differ from those that the logged statements lead to.
+    pub(crate) is_unproven: bool,
+}
+
+/// The difference between a stored definition and the dictionary.
+#[derive(Debug)]
+pub(crate) enum Drift {
+    None,
+    /// The dictionary confirms the definition, and replaces its estimates.
+    Refined(Known),
+    /// The table was altered without a logged statement, so consumers' rows may be wrong.
+    Altered(Known),
+    /// The table was dropped or renamed without a logged statement.
+    Gone,
+}
+
+impl Known {
+    pub(crate) fn of(definition: Definition) -> Self {
+        match definition.is_untraced || definition.visible().any(|column| column.is_uncertain) {
+            true => Self::Later(definition),
+            false => Self::Exact(definition),
+        }
+    }
+
+    /// Returns the table's definition, which has no columns if it has never been read.
+    pub(crate) const fn definition(&self) -> Option<&Definition> {
+        match self {
+            Self::Exact(definition) | Self::Later(definition) => Some(definition),
+            Self::Unknown | Self::Sequence => None,
+        }
+    }
+
+    /// Returns the definition if the names and the order of its columns are proved.
+    pub(crate) fn traced(&self) -> Option<&Definition> {
+        self.definition().filter(|definition| !definition.is_untraced)
+    }
+
+    /// Gives ids to a table that release 0.2.0 stored. Returns `None` if it needs none.
+    pub(crate) fn identified(&self, prior: &Definition, origin: &str) -> Option<Self> {
+        let definition = match self {
+            Self::Exact(definition) if definition.id.is_none() => definition.clone(),
+            Self::Later(definition) if definition.id.is_none() => untraced(definition.clone()),
+            Self::Unknown => untraced(prior.clone()),
+            _ => return None,
+        };
+        Some(Self::of(definition.adopt(prior, origin)))
+    }
+
+    /// Determines a table's definition at a point of the log. `predicted` is the result of the logged
+    /// statements, if they could be followed. Otherwise ids come from `prior`, or else from `origin`.
+    pub(crate) fn settle(
+        predicted: Option<Definition>,
+        prior: &Definition,
+        outlook: Option<&Outlook>,
+        origin: &str,
+    ) -> Settled {
+        let proved = |known| Settled { known, is_unproven: false };
+        let (current, later) = match outlook {
+            Some(Outlook { current: DictionaryLookup::Sequence, .. }) => {
+                return proved(Self::Sequence);
+            }
+            Some(Outlook { current: DictionaryLookup::Table(current), later }) => {
+                (Some(current), &later[..])
+            }
+            _ => (None, &[][..]),
+        };
+        let earlier = current.and_then(|current| current.before(later));
+        if let Some(predicted) = &predicted {
+            match current.map(|current| predicted.refined(later, current)) {
+                None => return proved(Self::of(predicted.clone())),
+                Some(Some(refined)) => return proved(Self::of(refined)),
+                Some(None) if earlier.is_none() => {
+                    // The mismatch is reported at the last of the later statements.
+                    return proved(Self::of(predicted.clone().uncertain()));
+                }
+                Some(None) => {}
+            }
+        }
+        let prior = predicted.as_ref().unwrap_or(prior);
+        let found = earlier.unwrap_or_else(|| untraced(current.unwrap_or(prior).clone()));
+        Settled { known: Self::of(found.adopt(prior, origin)), is_unproven: true }
+    }
+
+    /// Returns true if the dictionary has this definition, apart from details that cannot affect rows.
+    pub(crate) fn is_listed_as(&self, listed: &DictionaryLookup) -> bool {
+        match (self, listed) {
+            (Self::Exact(own), DictionaryLookup::Table(listed)) => {
+                own.refined(&[], listed).is_some_and(|listed| {
+                    let [old, new] = [own, &listed]
+                        .map(|table| table.columns.iter().map(|column| &column.inputs));
+                    old.eq(new) && is_equivalent(own, &listed)
+                })
+            }
+            (Self::Sequence, listed) => *listed == DictionaryLookup::Sequence,
+            _ => false,
+        }
+    }
+
+    /// Compares this definition with the dictionary, allowing for the statements in between.
+    pub(crate) fn drift(&self, outlook: Option<&Outlook>, origin: &str) -> Drift {
+        let (Some(own), Some(found)) = (self.definition(), outlook) else { return Drift::None };
+        match found.current {
+            DictionaryLookup::Denied => return Drift::None,
+            DictionaryLookup::Missing => return Drift::Gone,
+            DictionaryLookup::Table(_) | DictionaryLookup::Sequence => {}
+        }
+        let Settled { known, .. } = Self::settle(self.traced().cloned(), own, outlook, origin);
+        match (self.traced(), known.traced()) {
+            _ if known == *self => Drift::None,
+            (Some(own), Some(new)) if !is_equivalent(own, new) => Drift::Altered(known),
+            (None, None) => Drift::None,
+            _ => Drift::Refined(known),
+        }
+    }
+}
+
+fn is_equivalent(old: &Definition, new: &Definition) -> bool {
+    old.decodes_like(new) && old.invalidated_by(new, &Alteration::default()).is_none()
+}
+
+fn untraced(definition: Definition) -> Definition {
+    Definition { is_untraced: true, ..definition.uncertain() }
+}
+
+/// Returns the names and ids of the columns that a description lists or hides.
+pub(crate) fn described_columns(description: &TableDescription) -> Definition {
+    let column = |id: &Option<String>, name: &str| Column {
+        id: id.clone(),
+        ..Column::new(name, Kind::Text(None))
+    };
+    let mut columns: Vec<Column> =
+        description.columns.iter().map(|listed| column(&listed.id, &listed.name)).collect();
+    for hidden in &description.identity.hidden {
+        let is_listed = columns.iter().any(|listed| listed.name == hidden.name);
+        if let Some(position) = hidden.position.filter(|_| !is_listed) {
+            columns.insert(position.min(columns.len()), column(&hidden.id, &hidden.name));
+        }
+    }
+    Definition { id: description.identity.id.clone(), columns, ..Definition::default() }
+}

@@ -1,0 +1,277 @@
+//! Compares the stored tables with the settings and the dictionary: at a start, before a snapshot,
+//! and for a barrier.
+
+use std::collections::BTreeSet;
+
+use highwater_cdc::source::{CapturedTables, Name as _};
+
+use super::known::{Drift, UNLOGGED, described_columns};
+use super::stale::{Stale, queue_again, queue_first};
+use super::{Job, Known, Tracker};
+use crate::catalog::{DictionaryLookup, Outlook};
+use crate::error::{Result, code};
+use crate::name::TableName;
+use crate::offset::{Location, Start};
+use crate::output::topic;
+use crate::schema::Definition;
+use crate::source::Context;
+
+/// The reason for the snapshot of a table that no statement in the stream created.
+pub(super) const APPEARED: &str = "it appeared without a statement that the connector read";
+
+const GONE: &str = "it was dropped or renamed without a statement that the connector read";
+
+/// The point of the log from which the tables are compared.
+pub(crate) struct Vantage {
+    pub(crate) location: Location,
+    pub(crate) start: Start,
+    /// Whether the stream has read the whole log, so that no unread row can precede an unlogged change.
+    pub(crate) is_current: bool,
+}
+
+impl Vantage {
+    /// Returns the vantage of a stream that has just caught up.
+    pub(crate) fn current(location: &Location) -> Self {
+        Self {
+            location: location.clone(),
+            start: Start::File(location.clone(), None),
+            is_current: true,
+        }
+    }
+
+    fn id_origin(&self, cx: &Context, name: &TableName) -> String {
+        let steps = cx.state.header().own.steps;
+        format!("{} {} {steps} {name}", cx.output.generation(), self.location)
+    }
+}
+
+/// The treatment of a captured table that the state does not have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Newcomer {
+    /// The connector is new or selects other tables, so the table gets its first snapshot.
+    First,
+    /// The offset was imported, and consumers have the table's rows already.
+    Imported,
+    /// The table is read unless the stream is still to see it created.
+    Appeared,
+}
+
+/// The tables that signals can name.
+pub(crate) struct Captured<'a>(pub(crate) &'a Context);
+
+impl CapturedTables<TableName> for Captured<'_> {
+    fn captured(&self) -> Vec<TableName> {
+        let tables = self.0.state.tables().iter().filter(|(_, known)| **known != Known::Sequence);
+        tables.map(|(name, _)| name.clone()).collect()
+    }
+}
+
+/// Returns the ids that consumers know under a name, or none if that table is dropped or renamed.
+pub(super) fn described_table(cx: &Context, name: &TableName) -> Definition {
+    let history = &cx.output.history;
+    let newest = history.newest(&name.to_string()).filter(|newest| {
+        let latest = newest.identity.id.as_deref().and_then(|id| history.by_id(id));
+        !newest.identity.is_dropped && latest.is_none_or(|latest| latest.table == newest.table)
+    });
+    newest.as_deref().map(described_columns).unwrap_or_default()
+}
+
+impl Tracker {
+    /// Reconciles the stored tables with the settings and the dictionary when the task starts.
+    pub(crate) async fn open(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+        let is_relisted = cx.state.header().own.fingerprint != cx.settings.fingerprint;
+        if is_relisted || cx.offset.is_moved {
+            cx.state.header_mut().own.fingerprint.clone_from(&cx.settings.fingerprint);
+        }
+        let stored = cx.state.tables().keys().chain(cx.jobs.tables().keys());
+        for name in stored.cloned().collect::<BTreeSet<_>>() {
+            let (prior, origin) = (described_table(cx, &name), vantage.id_origin(cx, &name));
+            let known = cx.state.tables().get(&name);
+            if !cx.settings.filter.matches(&name) {
+                cx.state.set_table(&name, None);
+                cx.jobs.remove(&name);
+            } else if let Some(known) = known {
+                // The column rules may have changed, and state from release 0.2.0 has no ids.
+                let known = known.identified(&prior, &origin).unwrap_or_else(|| known.clone());
+                cx.output.restore_topic(&name);
+                self.store(cx, &name, Some(known));
+            }
+        }
+        let newcomer = match cx.offset.state {
+            None if !cx.offset.is_first => Newcomer::Imported,
+            _ if is_relisted => Newcomer::First,
+            _ => Newcomer::Appeared,
+        };
+        self.list(cx, vantage, newcomer).await?;
+        if cx.offset.is_first {
+            self.empty_missing_tables(cx, vantage).await?;
+        }
+        self.review_all(cx, &vantage.location)
+    }
+
+    /// Compares all tables with the dictionary, after the stream has caught up.
+    pub(crate) async fn check_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
+        self.list(cx, &Vantage::current(location), Newcomer::Appeared).await?;
+        self.describe_all(cx, location)
+    }
+
+    async fn list(
+        &mut self,
+        cx: &mut Context,
+        vantage: &Vantage,
+        newcomer: Newcomer,
+    ) -> Result<()> {
+        let mut names = BTreeSet::from_iter(self.catalog.tables().await?);
+        self.work_tables.clear();
+        names.iter().for_each(|name| self.note_work_table(cx, name));
+        names.extend(cx.state.tables().keys().cloned());
+        names.retain(|name| cx.settings.filter.matches(name));
+        for name in &names {
+            match cx.state.tables().get(name).cloned() {
+                None => self.add(cx, vantage, name, newcomer).await?,
+                Some(known) if cx.offset.is_moved => self.reread(cx, vantage, name, &known).await?,
+                Some(_) => self.check(cx, vantage, name).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn add(
+        &mut self,
+        cx: &mut Context,
+        vantage: &Vantage,
+        name: &TableName,
+        newcomer: Newcomer,
+    ) -> Result<()> {
+        let is_delivered = cx.output.history.knows(&name.to_string());
+        if is_delivered {
+            // Once the table is stored, a restart would give it its old topic, which may be another's now.
+            topic(&mut cx.output, name)?;
+        }
+        let outlook = self.catalog.outlook(name, &vantage.start).await?;
+        let departed = cx.state.header().own.departed.get(&name.to_string()).cloned();
+        let prior = match departed {
+            Some(departed) => {
+                cx.state.header_mut().own.departed.remove(&name.to_string());
+                departed
+            }
+            None => described_table(cx, name),
+        };
+        let known =
+            Known::settle(None, &prior, outlook.as_ref(), &vantage.id_origin(cx, name)).known;
+        match newcomer {
+            _ if known == Known::Sequence => {}
+            Newcomer::First => queue_first(cx, name, is_delivered),
+            Newcomer::Imported => {}
+            Newcomer::Appeared if known.traced().is_none() || self.catalog.may_be_created(name) => {
+                return Ok(());
+            }
+            // Its changes may be in the log already, so they are not held back.
+            Newcomer::Appeared
+                if cx.shared().snapshot.reads_data() && cx.jobs.job(name).is_none() =>
+            {
+                queue_again(cx, name, APPEARED)
+            }
+            Newcomer::Appeared => {}
+        }
+        cx.warnings.clear(code::PRIVILEGE, name);
+        self.store(cx, name, Some(known));
+        Ok(())
+    }
+
+    /// Reads a definition again after an operator has moved the offset, because the stored one
+    /// belongs to another point of the log.
+    async fn reread(
+        &mut self,
+        cx: &mut Context,
+        vantage: &Vantage,
+        name: &TableName,
+        stored: &Known,
+    ) -> Result<()> {
+        let Some(prior) = stored.definition() else { return Ok(()) };
+        let (outlook, origin) =
+            (self.catalog.outlook(name, &vantage.start).await?, vantage.id_origin(cx, name));
+        let mut earlier = None;
+        if let Some(Outlook { current: DictionaryLookup::Table(current), later }) = &outlook {
+            // After a move backwards, the stored ids are those of the present columns.
+            earlier = prior.refined(&[], current).and_then(|current| current.before(later));
+        }
+        let is_moved_back = earlier.is_some();
+        let known = match earlier {
+            Some(earlier) => Known::of(Definition { is_untraced: false, ..earlier }),
+            None => Known::settle(None, prior, outlook.as_ref(), &origin).known,
+        };
+        let reason = match (outlook.map(|found| found.current), stored.traced().zip(known.traced()))
+        {
+            (Some(DictionaryLookup::Missing), _) => Some(GONE),
+            (_, Some((old, new))) if !is_moved_back && !old.decodes_like(new) => {
+                Some("the offset was moved across a change of its columns")
+            }
+            _ => None,
+        };
+        self.store(cx, name, Some(known));
+        let Some(reason) = reason else { return Ok(()) };
+        self.respond(cx, name, Stale::changed(cx, name, &vantage.location, reason).lenient())
+    }
+
+    /// Compares a table with the dictionary.
+    pub(crate) async fn check(
+        &mut self,
+        cx: &mut Context,
+        vantage: &Vantage,
+        name: &TableName,
+    ) -> Result<()> {
+        let Some(known) = cx.state.tables().get(name).cloned() else {
+            // An operator may request a table that a grant has only now made visible.
+            let is_requested = cx.jobs.job(name).is_some_and(Job::is_optional);
+            return if is_requested {
+                self.add(cx, vantage, name, Newcomer::Appeared).await
+            } else {
+                Ok(())
+            };
+        };
+        if known.is_listed_as(&self.catalog.listed(name).await?) {
+            return Ok(());
+        }
+        let outlook = self.catalog.outlook(name, &vantage.start).await?;
+        let stale = |cx: &Context, reason| Stale::changed(cx, name, &vantage.location, reason);
+        let reason = match known.drift(outlook.as_ref(), &vantage.id_origin(cx, name)) {
+            Drift::None => return Ok(()),
+            Drift::Refined(new) => {
+                self.store(cx, name, Some(new));
+                return Ok(());
+            }
+            Drift::Gone if vantage.is_current => {
+                return self.vacate(cx, name, Some(stale(cx, GONE)));
+            }
+            Drift::Gone => GONE,
+            // Unread rows may still have the old columns. The snapshot takes the new ones.
+            Drift::Altered(_) if !vantage.is_current => UNLOGGED,
+            Drift::Altered(new) => {
+                self.store(cx, name, Some(new));
+                UNLOGGED
+            }
+        };
+        if !cx.jobs.job(name).is_some_and(|job| job.replaces() && job.cursor.began.is_none()) {
+            self.respond(cx, name, stale(cx, reason))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the rows of the tables that consumers know and that were dropped before the connector
+    /// started over.
+    async fn empty_missing_tables(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+        for description in cx.output.history.current() {
+            let Some(name) = TableName::parse(&description.table) else { continue };
+            if cx.settings.filter.matches(&name)
+                && !cx.state.tables().contains_key(&name)
+                && let outlook = self.catalog.outlook(&name, &vantage.start).await?
+                && outlook.is_none_or(|found| found.current != DictionaryLookup::Denied)
+            {
+                let stale = Stale::changed(cx, &name, &vantage.location, GONE).lenient();
+                self.vacate(cx, &name, Some(stale))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! Finds the columns of the row events that follow a table map.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use highwater_cdc::settings::ChangeHandling;
+
+use super::known::{Drift, UNLOGGED};
+use super::listing::{APPEARED, described_table};
+use super::stale::{Stale, queue_again};
+use super::{Known, Tracker};
+use crate::binlog::charset::Charsets;
+use crate::binlog::event::Event;
+use crate::binlog::table_map::{MapHead, TableMap};
+use crate::catalog::{DictionaryLookup, Outlook};
+use crate::error::{Result, code, unreadable};
+use crate::name::TableName;
+use crate::offset::Start;
+use crate::output::{Open, Table};
+use crate::preflight;
+use crate::schema::{Definition, Layout};
+use crate::source::Context;
+
+/// The shortest time between two dictionary lookups for a table that the server keeps reopening.
+const RECHECK_PAUSE: Duration = Duration::from_secs(2);
+
+/// A captured table as one table map describes it.
+#[derive(Debug)]
+pub(crate) struct Mapped {
+    pub(crate) name: TableName,
+    pub(crate) rows: MappedRows,
+    /// The table version for the records, prepared when the first row is delivered.
+    pub(crate) table: OnceLock<Table>,
+}
+
+#[derive(Debug)]
+pub(crate) enum MappedRows {
+    Decoded(Layout),
+    /// The rows belong to a sequence and are not delivered.
+    Ignored,
+    /// The names of the columns are unknown. If no change of the table explains that, the rows
+    /// contradict the dictionary.
+    Unnamed {
+        is_explained: bool,
+    },
+}
+
+struct Cached {
+    mapped: Arc<Mapped>,
+    /// The server's number for the open table, if the map has no column names. An unlogged
+    /// `ALTER TABLE` changes this number, but may leave the rest of the map as it is.
+    number: Option<u64>,
+    /// The time at which a new number last caused a lookup.
+    rechecked: Option<Instant>,
+}
+
+/// The captured tables, keyed by the bytes of their table maps.
+#[derive(Default)]
+pub(super) struct Cache(HashMap<Box<[u8]>, Cached>);
+
+impl Cache {
+    pub(super) fn forget(&mut self, name: &TableName) {
+        self.0.retain(|_, cached| cached.mapped.name != *name);
+    }
+}
+
+/// The result of comparing a table map with the stored definition and the dictionary.
+#[derive(Default)]
+struct Comparison {
+    /// The definition of the rows, if it can be determined.
+    rows: Option<Definition>,
+    /// The definition that replaces the stored one.
+    replacement: Option<Known>,
+    /// Whether the table was altered without a logged statement.
+    is_altered: bool,
+    /// Whether the rows fit both the stored definition and an altered one.
+    is_ambiguous: bool,
+}
+
+impl Tracker {
+    /// Returns the table of a table map, or `None` if it is not captured.
+    pub(crate) async fn map(
+        &mut self,
+        cx: &mut Context,
+        open: &Open,
+        head: &MapHead<'_>,
+        event: &Event,
+    ) -> Result<Option<Arc<Mapped>>> {
+        let cached = self.maps.0.get(&event.body[6..]);
+        if let Some(Cached { mapped, number, rechecked }) = cached
+            && (number.is_none_or(|number| number == head.id)
+                || rechecked.is_some_and(|time| time.elapsed() < RECHECK_PAUSE))
+        {
+            return Ok(Some(Arc::clone(mapped)));
+        }
+        let rechecked = cached.map(|_| Instant::now());
+        let name = head.name().folded(self.catalog.endpoint.folds_case);
+        if !cx.settings.filter.matches(&name) {
+            return Ok(None);
+        }
+        let map = head.columns(self.catalog.endpoint.flavor);
+        let map = map.map_err(|why| unreadable(&open.start, why))?;
+        self.catalog.load_collations(&map).await?;
+        // Boxed, so that the future of every event does not have to hold this rare one.
+        let rows = Box::pin(self.columns(cx, open, &name, &map)).await?;
+        let mapped = Arc::new(Mapped { name, rows, table: OnceLock::new() });
+        let number = (!map.has_names()).then_some(head.id);
+        let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked };
+        self.maps.0.insert(event.body[6..].into(), cached);
+        Ok(Some(mapped))
+    }
+
+    async fn columns(
+        &mut self,
+        cx: &mut Context,
+        open: &Open,
+        name: &TableName,
+        map: &TableMap,
+    ) -> Result<MappedRows> {
+        let (stored, origin) = (cx.state.tables().get(name).cloned(), open.id_origin(name));
+        let is_listed = match &stored {
+            Some(Known::Sequence) => return Ok(MappedRows::Ignored),
+            Some(stored) => stored.is_listed_as(&self.catalog.listed(name).await?),
+            None => false,
+        };
+        let outlook = match is_listed {
+            true => None,
+            false => self.catalog.outlook(name, &Start::File(open.start.clone(), None)).await?,
+        };
+        let known = stored.unwrap_or_else(|| self.discover(cx, name, outlook.as_ref(), &origin));
+        let drift = known.drift(outlook.as_ref(), &origin);
+        let found = compare(map, &known, drift, self.catalog.charsets(), &origin);
+        if found.replacement.is_some() && cx.state.tables().contains_key(name) {
+            self.store(cx, name, found.replacement);
+        }
+        if found.is_altered {
+            self.respond(cx, name, Stale::changed(cx, name, &open.start, UNLOGGED))?;
+        }
+        match (found.rows, outlook) {
+            _ if cx.state.tables().get(name) == Some(&Known::Sequence) => Ok(MappedRows::Ignored),
+            (Some(definition), _) => {
+                let storage = map.columns.iter().map(|column| column.storage).collect();
+                self.catalog.layout(definition, storage).await.map(MappedRows::Decoded)
+            }
+            (None, Some(Outlook { current: DictionaryLookup::Denied, .. })) => {
+                let session = self.catalog.session().await?;
+                Err(preflight::cannot_select(session, std::slice::from_ref(name)).await?)
+            }
+            (None, outlook) => {
+                let changes_later =
+                    !is_listed && outlook.is_none_or(|found| !found.later.is_empty());
+                Ok(MappedRows::Unnamed { is_explained: found.is_ambiguous || changes_later })
+            }
+        }
+    }
+
+    /// Adds a table that is first seen in a row event, if the dictionary shows it to the user.
+    fn discover(
+        &mut self,
+        cx: &mut Context,
+        name: &TableName,
+        outlook: Option<&Outlook>,
+        origin: &str,
+    ) -> Known {
+        let known = Known::settle(None, &described_table(cx, name), outlook, origin).known;
+        match outlook.map(|found| &found.current) {
+            Some(DictionaryLookup::Denied | DictionaryLookup::Missing) => {
+                let text = format!(
+                    "{name} is not in the dictionary for this user, so no snapshot has its earlier rows; \
+                     grant SELECT on it and restart the connector"
+                );
+                cx.warnings.raise(code::PRIVILEGE, name, text);
+            }
+            current => {
+                self.store(cx, name, Some(known.clone()));
+                if matches!(current, Some(DictionaryLookup::Table(_)))
+                    && cx.shared().snapshot.reads_data()
+                {
+                    queue_again(cx, name, APPEARED);
+                }
+            }
+        }
+        known
+    }
+
+    /// Responds to row events whose column names cannot be determined.
+    pub(crate) fn unnamed_rows(
+        &mut self,
+        cx: &mut Context,
+        open: &mut Open,
+        event: &Event,
+        name: &TableName,
+        is_explained: bool,
+    ) -> Result<()> {
+        let (reason, handling) = match is_explained {
+            true => (
+                "it was altered or dropped before its columns were read",
+                cx.shared().handling(ChangeHandling::Fail),
+            ),
+            false => (
+                "its rows do not fit the dictionary",
+                cx.shared().change_handling.unwrap_or(ChangeHandling::Fail),
+            ),
+        };
+        let what = format!(
+            "rows of {name} at {} cannot be decoded, because {reason}, and binlog_row_metadata was not FULL",
+            open.start
+        );
+        self.leave_out(
+            cx,
+            open,
+            event,
+            name,
+            Stale { code: code::LAYOUT, reason: reason.to_owned(), what, handling },
+        )
+    }
+}
+
+/// Decides which definition the rows of a table map have. An unlogged change has no place in the
+/// log, so rows that fit the definitions on both sides of it are never guessed at.
+fn compare(
+    map: &TableMap,
+    known: &Known,
+    drift: Drift,
+    charsets: &Charsets,
+    origin: &str,
+) -> Comparison {
+    let fit = |known: &Known| {
+        let own = known.traced().filter(|_| map.has_names() || matches!(known, Known::Exact(_)))?;
+        let rows = Definition::of_map(map, Some(own), charsets)?;
+        rows.has_names_of(own).then(|| rows.adopt(own, origin))
+    };
+    let mut found = Comparison { rows: fit(known), ..Comparison::default() };
+    match drift {
+        Drift::None | Drift::Gone => {}
+        Drift::Refined(new) => (found.rows, found.replacement) = (fit(&new), Some(new)),
+        Drift::Altered(new) => {
+            let rows = fit(&new);
+            let differ = |(old, new): (&Definition, &Definition)| !old.decodes_like(new);
+            if !map.has_names() && found.rows.as_ref().zip(rows.as_ref()).is_some_and(differ) {
+                return Comparison { is_ambiguous: true, ..Comparison::default() };
+            }
+            if rows.is_some() {
+                (found.rows, found.replacement) = (rows, Some(new));
+            }
+            found.is_altered = found.rows.is_some();
+        }
+    }
+    let prior = found.replacement.as_ref().unwrap_or(known);
+    if let (None, true, Some(own)) = (&found.rows, map.has_names(), prior.definition()) {
+        found.is_altered = !own.is_untraced;
+        found.rows =
+            Definition::of_map(map, Some(own), charsets).map(|rows| rows.adopt(own, origin));
+        found.replacement = found.rows.clone().map(|rows| Known::of(rows.uncertain()));
+    }
+    found
+}

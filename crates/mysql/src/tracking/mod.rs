@@ -1,0 +1,78 @@
+//! Follows the definitions and identities of the captured tables, and responds to changes that have
+//! no row events (rules R7 and R9). Uses `catalog`, `schema` and `output`.
+//!
+//! `statements` applies logged DDL, `maps` finds the columns of row events, and `listing` compares
+//! the stored tables with the dictionary. `known` and `plan` hold their decisions. `describe` and
+//! `stale` tell consumers about the results.
+
+mod describe;
+mod known;
+mod listing;
+mod maps;
+mod plan;
+mod stale;
+mod state;
+mod statements;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Instant;
+
+use highwater_cdc::filter::work_table_notice;
+
+use crate::catalog::Catalog;
+use crate::name::TableName;
+use crate::source::Context;
+pub(crate) use describe::{Era, next_point};
+pub(crate) use known::Known;
+pub(crate) use listing::{Captured, Vantage};
+pub(crate) use maps::{Mapped, MappedRows};
+pub(crate) use stale::{end_jobs, queue_again};
+pub(crate) use state::{Began, Cursor, Header, Intent, Job, Reach, restart, table_read};
+
+/// The part of the table tracking that is not stored.
+pub(crate) struct Tracker {
+    pub(crate) catalog: Catalog,
+    era: Era,
+    maps: maps::Cache,
+    /// The work tables of online schema changes that exist and are not captured.
+    work_tables: BTreeSet<TableName>,
+    /// The warnings about past events, oldest first.
+    notices: VecDeque<stale::Notice>,
+    /// The table whose snapshot chunk is being read. It is cleared if the table changes other than
+    /// by row events.
+    pub(crate) undisturbed: Option<TableName>,
+    /// Set by DDL in a captured database, for the monitor.
+    pub(crate) has_seen_ddl: bool,
+}
+
+impl Tracker {
+    pub(crate) fn new(catalog: Catalog, era: Era) -> Self {
+        Self {
+            catalog,
+            era,
+            maps: maps::Cache::default(),
+            work_tables: BTreeSet::new(),
+            notices: VecDeque::new(),
+            undisturbed: None,
+            has_seen_ddl: false,
+        }
+    }
+
+    /// Raises and clears the warnings about tables.
+    pub(crate) fn update_warnings(&mut self, cx: &mut Context) {
+        cx.warnings.replace("work tables", work_table_notice(&self.work_tables));
+        let now = Instant::now();
+        while let Some(notice) = self.notices.pop_front_if(|notice| notice.until <= now) {
+            cx.warnings.clear(notice.code, notice.subject);
+        }
+    }
+
+    /// Lists a table in the status if it is left out as a work table.
+    fn note_work_table(&mut self, cx: &Context, name: &TableName) {
+        self.work_tables.extend(cx.settings.filter.is_left_out(name).then(|| name.clone()));
+    }
+
+    fn disturb(&mut self, name: &TableName) {
+        self.undisturbed.take_if(|table| table == name);
+    }
+}

@@ -1,0 +1,207 @@
+//! Responds to a table whose consumers have wrong rows: reads it again, warns or stops (rule R7).
+
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+use highwater_cdc::Op;
+use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::{Ending, NoRow, patch_command};
+use highwater_connector::{ConnectorError, ErrorKind};
+
+use super::{Cursor, Job, Reach, Tracker, restart};
+use crate::binlog::event::Event;
+use crate::error::{Result, code};
+use crate::name::TableName;
+use crate::output::{Open, Table};
+use crate::source::Context;
+
+/// The time for which the status shows a warning about a past event.
+const NOTICE_DURATION: Duration = Duration::from_hours(1);
+
+/// A warning that expires.
+pub(super) struct Notice {
+    pub(super) code: &'static str,
+    pub(super) subject: String,
+    pub(super) until: Instant,
+}
+
+/// The finding that consumers' copies of a table are wrong.
+pub(super) struct Stale {
+    pub(super) code: &'static str,
+    /// The cause, for the snapshot report.
+    pub(super) reason: String,
+    /// The whole message, with the table's name.
+    pub(super) what: String,
+    pub(super) handling: ChangeHandling,
+}
+
+impl Stale {
+    /// Describes a change without row events that was found at `place`.
+    pub(super) fn changed(
+        cx: &Context,
+        name: &TableName,
+        place: impl Display,
+        reason: &str,
+    ) -> Self {
+        Self {
+            code: code::TABLE_CHANGED,
+            reason: reason.to_owned(),
+            what: format!("table {name} changed without row events at {place}: {reason}"),
+            handling: cx.shared().handling(ChangeHandling::Warn),
+        }
+    }
+
+    /// Warns instead of stopping the task, for a finding that the operator's own action caused.
+    pub(super) fn lenient(self) -> Self {
+        let is_fail = self.handling == ChangeHandling::Fail;
+        Self { handling: if is_fail { ChangeHandling::Warn } else { self.handling }, ..self }
+    }
+
+    fn into_error(self) -> ConnectorError {
+        let prevention = match self.code {
+            code::LAYOUT => "; to prevent this, set binlog_row_metadata to FULL",
+            code::STATEMENT_LOGGED => "; to prevent this, have every session use binlog_format=ROW",
+            _ => "",
+        };
+        let command = patch_command("table.change.handling.mode=snapshot");
+        let remedy = format!("to read such tables again: {command}{prevention}");
+        ConnectorError::stop(self.code, ErrorKind::Data, self.what, remedy)
+    }
+}
+
+/// Returns true if the table's first snapshot has not begun, so that its changes are left out.
+pub(super) fn is_withheld(cx: &Context, name: &TableName) -> bool {
+    cx.jobs.job(name).is_some_and(|job| job.cursor.reach == Reach::Nothing)
+}
+
+/// Queues a table's first snapshot, if the snapshot mode reads data. `is_repeat` is true if
+/// consumers may have rows under this name.
+pub(super) fn queue_first(cx: &mut Context, name: &TableName, is_repeat: bool) {
+    if cx.shared().snapshot.reads_data() {
+        let job = Job {
+            is_first: true,
+            reason: Some("the first snapshot".to_owned()),
+            condition: cx.settings.snapshot_condition(name),
+            cursor: Cursor {
+                is_repeat,
+                is_returning: is_repeat,
+                reach: Reach::Nothing,
+                ..Cursor::default()
+            },
+            ..Job::default()
+        };
+        cx.jobs.queue(name, job);
+    }
+}
+
+/// Queues another snapshot of a table, unless a job that covers it has yet to start.
+pub(crate) fn queue_again(cx: &mut Context, name: &TableName, reason: &str) {
+    let (reason, condition) = (Some(reason.to_owned()), cx.settings.snapshot_condition(name));
+    cx.jobs.queue(name, Job { reason, condition, ..Job::default() });
+}
+
+/// Ends the jobs of a table that has lost its name. Only the outcome of a request is kept.
+pub(crate) fn end_jobs(cx: &mut Context, name: &TableName) {
+    while cx.jobs.job(name).is_some() {
+        cx.jobs.end(name, Ending::Failed, Some("it was dropped or renamed".to_owned()));
+    }
+    cx.jobs.change_table(name, |table| {
+        table.last.take_if(|last| last.request.is_none());
+        table.last.iter_mut().for_each(|last| last.stale = None);
+    });
+}
+
+impl Tracker {
+    /// Applies the configured handling to a stale table.
+    pub(super) fn respond(
+        &mut self,
+        cx: &mut Context,
+        name: &TableName,
+        stale: Stale,
+    ) -> Result<()> {
+        self.disturb(name);
+        cx.jobs.change_job(name, restart);
+        match stale.handling {
+            _ if is_withheld(cx, name) => return Ok(()),
+            ChangeHandling::Snapshot => queue_again(cx, name, &stale.reason),
+            ChangeHandling::Warn => cx.jobs.mark_stale(name, stale.reason),
+            ChangeHandling::Fail => return Err(stale.into_error()),
+        }
+        tracing::warn!(code = stale.code, "{}", stale.what);
+        Ok(())
+    }
+
+    /// Responds to changes that cannot be delivered, and marks their place with a gap (rule R5).
+    pub(super) fn leave_out(
+        &mut self,
+        cx: &mut Context,
+        open: &mut Open,
+        event: &Event,
+        name: &TableName,
+        stale: Stale,
+    ) -> Result<()> {
+        if open.gaps.contains(name) {
+            return Ok(());
+        }
+        open.gaps.push(name.clone());
+        let (mut code, mut what) = (stale.code, stale.what.clone());
+        if stale.handling == ChangeHandling::Snapshot && !is_withheld(cx, name) {
+            let text = format!(
+                "{code}: a snapshot replaces some changes of {name}, because {}",
+                stale.reason
+            );
+            self.notice(cx, code, name, text);
+            (code, what) = (CHANGES_REPLACED, format!("{code}: {what}"));
+        }
+        self.respond(cx, name, stale)?;
+        if is_withheld(cx, name) || cx.shared().is_per_table {
+            return Ok(());
+        }
+        let table = Table::without_columns(cx, name)?;
+        let op: Op<'_, NoRow> = Op::Gap { code, what: &what };
+        open.emit(cx, &table, op, event, 0)
+    }
+
+    /// Forgets a name that has no table any more. `stale` says how to remove the rows that consumers
+    /// have under it, and is `None` if they need no removal.
+    pub(super) fn vacate(
+        &mut self,
+        cx: &mut Context,
+        name: &TableName,
+        stale: Option<Stale>,
+    ) -> Result<()> {
+        self.store(cx, name, None);
+        self.disturb(name);
+        end_jobs(cx, name);
+        cx.warnings.clear_subject(name);
+        cx.output.topics.release(&name.to_string());
+        let Some(stale) = stale.filter(|_| cx.output.history.knows(&name.to_string())) else {
+            return Ok(());
+        };
+        // The marks of an empty snapshot void the rows. A table's own topic keeps its records.
+        let has_marks = !cx.shared().is_per_table && !cx.shared().skipped.delete;
+        if stale.handling == ChangeHandling::Fail
+            || stale.handling == ChangeHandling::Snapshot && has_marks
+        {
+            return self.respond(cx, name, stale);
+        }
+        let text = format!("{}: {}; consumers keep its rows", stale.code, stale.what);
+        self.notice(cx, stale.code, name, text);
+        Ok(())
+    }
+
+    /// Raises a warning that expires.
+    pub(super) fn notice(
+        &mut self,
+        cx: &mut Context,
+        code: &'static str,
+        subject: impl Display,
+        text: String,
+    ) {
+        let subject = subject.to_string();
+        cx.warnings.raise(code, &subject, text);
+        self.notices.retain(|notice| notice.code != code || notice.subject != subject);
+        self.notices.push_back(Notice { code, subject, until: Instant::now() + NOTICE_DURATION });
+    }
+}

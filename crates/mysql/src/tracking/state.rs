@@ -1,0 +1,150 @@
+//! MySQL's fields in the state topic (rule P9). Their JSON is a stored format.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::source::{self, SourceSettings, TableRead};
+use highwater_connector::Generation;
+use serde::{Deserialize, Serialize};
+
+use crate::schema::Definition;
+
+/// The state that belongs to no captured table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Header {
+    /// The fingerprint of the settings under which the tables were listed.
+    pub(crate) fingerprint: String,
+    /// The number of snapshot steps so far. It distinguishes steps at the same log location.
+    pub(crate) steps: u64,
+    /// The tables with hidden columns that were renamed to a name that is not captured. They keep
+    /// their ids, so that those columns stay hidden if they return.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) departed: BTreeMap<String, Definition>,
+}
+
+/// The range of a table's keys whose changes are delivered. Rows with other keys are left for the
+/// first snapshot to read.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reach {
+    Nothing,
+    UpTo(Vec<String>),
+    #[default]
+    All,
+}
+
+/// A chunk whose records may be in the log. It is stored before the first of them is written.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Intent {
+    /// The position that the chunk's records carry.
+    pub(crate) point: String,
+    pub(crate) generation: Generation,
+    /// The keys whose changes were delivered before this chunk.
+    pub(crate) reach: Reach,
+}
+
+/// The position and the generation of a snapshot's first record. It is stored as a pair.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "(String, Generation)", into = "(String, Generation)")]
+pub(crate) struct Began {
+    pub(crate) point: String,
+    pub(crate) generation: Generation,
+}
+
+impl From<(String, Generation)> for Began {
+    fn from((point, generation): (String, Generation)) -> Self {
+        Self { point, generation }
+    }
+}
+
+impl From<Began> for (String, Generation) {
+    fn from(began: Began) -> Self {
+        (began.point, began.generation)
+    }
+}
+
+/// A snapshot of one table.
+pub(crate) type Job = source::Job<Cursor>;
+
+/// The progress of a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Cursor {
+    /// Whether rows were delivered before this reading, so that the topic may have vanished keys.
+    pub(crate) is_repeat: bool,
+    /// Whether this is a first snapshot of a table that had been delivered before the job was
+    /// queued.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_returning: bool,
+    pub(crate) began: Option<Began>,
+    /// The key of the last row that is delivered.
+    pub(crate) frontier: Option<Vec<String>>,
+    pub(crate) reach: Reach,
+    pub(crate) intent: Option<Intent>,
+    /// Whether all rows are delivered, so that only the tombstones of vanished keys remain to be
+    /// written.
+    pub(crate) is_read: bool,
+}
+
+impl source::Cursor for Cursor {
+    fn has_begun(&self) -> bool {
+        self.began.is_some()
+    }
+}
+
+/// Makes a snapshot start over. Changes of keys that consumers may already have continue to be
+/// delivered.
+pub(crate) fn restart(job: &mut Job) {
+    let Cursor { is_repeat, is_returning, .. } = job.cursor;
+    let reach = if job.cursor.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
+    let is_repeat = is_repeat || reach == Reach::All;
+    (job.rows, job.cursor) = (0, Cursor { is_repeat, is_returning, reach, ..Cursor::default() });
+}
+
+/// Returns the facts that decide how a snapshot removes the rows that it does not deliver.
+pub(crate) fn table_read(job: &Job, settings: &SourceSettings, has_key: bool) -> TableRead {
+    // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
+    let has_rows =
+        if settings.is_per_table { job.cursor.is_repeat } else { job.cursor.is_returning };
+    TableRead { is_partial: job.condition.is_some(), is_repeat: !job.is_first || has_rows, has_key }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::source::{DatabasePlugin as _, State};
+    use highwater_cdc::task::journal::StoredRecords;
+    use highwater_connector::{OwnRecord, SourceOffset};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::name::TableName;
+    use crate::offset::Offset;
+    use crate::source::MySqlSource;
+
+    /// The fixture has an offset and the state topic from the middle of a first snapshot.
+    #[test]
+    fn the_first_stored_form_opens_whole() {
+        let fixture: Value =
+            serde_json::from_str(include_str!("../../tests/fixtures/stored-form-1.json")).unwrap();
+        let offset: SourceOffset = serde_json::from_value(fixture["offset"].clone()).unwrap();
+        let (mark, mut records) = (Offset::read(&offset).unwrap().state, StoredRecords::default());
+        for record in fixture["state"].as_array().unwrap() {
+            let [key, value] =
+                [0, 1].map(|at| (!record[at].is_null()).then(|| record[at].to_string().into()));
+            records.add(&OwnRecord { offset: 0, key, value });
+        }
+        let values = ["database.hostname", "database.user", "topic.prefix"];
+        let values = values.map(|key| (key.to_owned(), "shop".to_owned())).into();
+        let config = MySqlSource::definition().parse(&values, &[]).unwrap();
+        let settings = MySqlSource::settings(&config).unwrap();
+        let (state, jobs) = State::<MySqlSource>::load(&settings.shared, records, mark);
+        assert_eq!(Some(state.mark()), mark);
+        assert_eq!(
+            state.tables()[&TableName::new("shop", "a")].definition().unwrap().columns.len(),
+            22
+        );
+        assert!(matches!(
+            jobs.job(&TableName::new("shop", "b")).unwrap().cursor.reach,
+            Reach::UpTo(_)
+        ));
+        assert_eq!(state.header().own.steps, 56);
+    }
+}

@@ -1,0 +1,366 @@
+//! Follows logged statements: DDL, and writes that were logged as text.
+
+use highwater_cdc::Op;
+use highwater_cdc::settings::ChangeHandling;
+use highwater_cdc::source::{NoRow, TableJobs};
+use highwater_connector::TableDescription;
+
+use super::known::Settled;
+use super::listing::described_table;
+use super::plan::{Consumers, Fate, Plan, TableChange};
+use super::stale::{Stale, end_jobs, is_withheld, queue_first};
+use super::{Cursor, Known, Tracker, restart};
+use crate::binlog::event::Event;
+use crate::binlog::statement::Effect;
+use crate::catalog::DictionaryLookup;
+use crate::error::{Result, code};
+use crate::name::TableName;
+use crate::offset::Start;
+use crate::output::{Ddl, Open, Table};
+use crate::schema::Definition;
+use crate::source::Context;
+
+/// A statement that is being followed, within its transaction.
+struct Statement<'a> {
+    open: &'a mut Open,
+    event: &'a Event,
+    text: &'a str,
+    /// Whether the text may quote values, as a default or a partition bound does.
+    has_values: bool,
+}
+
+/// The table that a statement gives a name to, as it was before.
+#[derive(Default)]
+struct Predecessor {
+    known: Option<Known>,
+    /// The table's snapshots, if it was renamed and consumers follow it to its new name.
+    jobs: Option<TableJobs<Cursor>>,
+}
+
+impl Tracker {
+    pub(crate) async fn statement(
+        &mut self,
+        cx: &mut Context,
+        open: &mut Open,
+        event: &Event,
+    ) -> Result<()> {
+        let Some((text, effects)) = self.catalog.statement(event, &open.start).await? else {
+            return Ok(());
+        };
+        let (mut plan, mut writes, mut has_values) = (Plan::default(), Vec::new(), false);
+        for (name, effect) in effects {
+            if matches!(effect, Effect::Write | Effect::Call) {
+                writes.push((name, effect));
+                continue;
+            }
+            has_values |= matches!(effect, Effect::Create { .. } | Effect::Alter(_));
+            self.has_seen_ddl |= cx.settings.filter.has_database(&name.database);
+            self.follow_work_tables(cx, &name, &effect);
+            plan.add(name, effect, cx.state.tables().keys());
+        }
+        let statement = &mut Statement { open, event, text: &text, has_values };
+        // In a swap, each name is both taken and given, so all tables are looked up first.
+        let predecessors: Vec<_> = plan.0.iter().map(|change| predecessor(cx, change)).collect();
+        for (change, predecessor) in plan.0.iter().zip(predecessors) {
+            if !cx.settings.filter.matches(&change.name) {
+                follow_departed(
+                    cx,
+                    change,
+                    predecessor.known,
+                    &statement.open.id_origin(&change.name),
+                );
+            } else if !change.is_gone() {
+                self.follow(cx, statement, change, predecessor).await?;
+            }
+        }
+        for change in plan.0.iter().filter(|change| change.is_gone()) {
+            self.follow_removal(cx, statement, change, plan.successor(&change.name))?;
+        }
+        self.follow_writes(cx, statement, &writes)
+    }
+
+    fn follow_work_tables(&mut self, cx: &Context, name: &TableName, effect: &Effect) {
+        match effect {
+            Effect::Create { .. } => self.note_work_table(cx, name),
+            Effect::Drop => drop(self.work_tables.remove(name)),
+            Effect::DropDatabase => {
+                self.work_tables.retain(|table| table.database != name.database)
+            }
+            Effect::RenameTo(to) => {
+                self.work_tables.remove(name);
+                self.note_work_table(cx, to);
+            }
+            _ => {}
+        }
+    }
+
+    /// Follows a change after which a captured name has a table or a sequence.
+    async fn follow(
+        &mut self,
+        cx: &mut Context,
+        statement: &mut Statement<'_>,
+        change: &TableChange,
+        Predecessor { known: source, jobs }: Predecessor,
+    ) -> Result<()> {
+        let name = &change.name;
+        let settled = self.settle(cx, statement.open, change, source.as_ref()).await?;
+        let old = cx.state.tables().get(name).cloned();
+        let is_delivered = cx.output.history.knows(&name.to_string());
+        if matches!(change.fate, Fate::Created { .. }) && !cx.shared().is_per_table {
+            // CREATE OR REPLACE drops the earlier table.
+            if let Some(old) = old.as_ref().and_then(Known::definition) {
+                self.announce_removal(cx, statement, name, Some(old), false)?;
+            }
+        }
+        if settled.known == Known::Sequence {
+            self.vacate(cx, name, None)?;
+            self.store(cx, name, Some(Known::Sequence));
+            return Ok(());
+        }
+        let is_continued = jobs.is_some() || change.source() == Some(name) && old.is_some();
+        if let Some(jobs) = jobs {
+            end_jobs(cx, name);
+            cx.jobs.set(name, jobs);
+        }
+        let key = |known: &Known| known.traced().map(|definition| definition.key.clone());
+        // A snapshot's progress is a key, and its marks have the table's name.
+        if change.is_renamed() || source.as_ref().and_then(key) != key(&settled.known) {
+            cx.jobs.change_job(name, restart);
+        }
+        self.disturb(name);
+        self.store(cx, name, Some(settled.known.clone()));
+        cx.warnings.clear(code::TABLE_CHANGED, name);
+        self.announce(cx, statement, change, &settled.known)?;
+        let reason = match source.filter(|_| is_continued) {
+            Some(source) => change.stale_reason(&source, &settled, consumers(cx)),
+            None if old.is_some() || is_delivered => Some(change.replacement_reason().to_owned()),
+            None => {
+                if change.source().is_some() {
+                    queue_first(cx, name, false);
+                }
+                None
+            }
+        };
+        let Some(reason) = reason else { return Ok(()) };
+        self.respond(cx, name, Stale::changed(cx, name, &statement.open.end, &reason))
+    }
+
+    /// Determines the definition that a statement gives a table.
+    async fn settle(
+        &mut self,
+        cx: &mut Context,
+        open: &Open,
+        change: &TableChange,
+        source: Option<&Known>,
+    ) -> Result<Settled> {
+        if change.fate == Fate::Sequence || source == Some(&Known::Sequence) {
+            return Ok(Settled { known: Known::Sequence, is_unproven: false });
+        }
+        let (name, origin) = (&change.name, open.id_origin(&change.name));
+        let outlook = self.catalog.outlook(name, &Start::File(open.end.clone(), None)).await?;
+        // A new table that the user may not read is reported at its first row.
+        let is_denied =
+            outlook.as_ref().is_some_and(|found| found.current == DictionaryLookup::Denied);
+        let predicted = change.predict(source, &origin).filter(|_| source.is_some() || !is_denied);
+        let prior = match source.and_then(Known::definition) {
+            Some(prior) => prior.clone(),
+            None if change.source() == Some(name) => described_table(cx, name),
+            None => Definition::default(),
+        };
+        Ok(Known::settle(predicted, &prior, outlook.as_ref(), &origin))
+    }
+
+    /// Writes the records of a statement on a table that exists afterwards.
+    fn announce(
+        &mut self,
+        cx: &mut Context,
+        Statement { open, event, text, has_values }: &mut Statement<'_>,
+        change: &TableChange,
+        known: &Known,
+    ) -> Result<()> {
+        let (name, history) = (&change.name, &cx.output.history);
+        let id = known.definition().and_then(|definition| definition.id.as_deref());
+        let earlier =
+            id.and_then(|id| history.by_id(id)).or_else(|| history.newest(&name.to_string()));
+        let shape = known.traced().map(|definition| Self::newest_shape(cx, name, definition));
+        let hides = earlier.as_deref().is_some_and(has_hidden_columns)
+            || shape.as_ref().map_or(!cx.shared().options.columns.is_empty(), |shape| {
+                !shape.followed.hidden.is_empty()
+            });
+        let is_new = earlier.is_none() && !hides;
+        if is_withheld(cx, name) && (is_new || change.is_truncated)
+            || change.is_truncated && cx.shared().skipped.truncate
+        {
+            return Ok(());
+        }
+        // A hidden key column is reported at the first row.
+        let definition =
+            known.traced().filter(|_| shape.is_some_and(|shape| shape.check().is_ok()));
+        if change.is_truncated {
+            let table = match definition {
+                Some(definition) => self.table_for_rows(cx, open, event, name, definition)?,
+                None => Table::without_columns(cx, name)?,
+            };
+            open.emit_schema_change(cx, &table, text, event);
+            return open.emit(cx, &table, Op::<NoRow>::Truncate, event, 0);
+        }
+        // A table's own topic needs no description before its first row.
+        let (table, change) = match definition.filter(|_| !is_new || !cx.shared().is_per_table) {
+            Some(definition) => {
+                let described = self.describe_in(cx, open, name, definition)?;
+                (described.table, described.change)
+            }
+            None => (Table::without_columns(cx, name)?, None),
+        };
+        let ddl = Ddl {
+            logged: Some(*text).filter(|_| !(hides && *has_values)),
+            change: change.as_ref(),
+        };
+        open.emit_schema_change(cx, &table, &ddl.statement(name), event);
+        open.emit_ddl(cx, &table, &ddl, event)
+    }
+
+    /// Follows a change after which a name has no table. `successor` is the table's new name.
+    fn follow_removal(
+        &mut self,
+        cx: &mut Context,
+        statement: &mut Statement<'_>,
+        change: &TableChange,
+        successor: Option<&TableName>,
+    ) -> Result<()> {
+        let name = &change.name;
+        let Some(old) = cx.state.tables().get(name).cloned() else { return Ok(()) };
+        let is_followed =
+            cx.shared().follows_ids && successor.is_some_and(|to| cx.settings.filter.matches(to));
+        if is_followed || old == Known::Sequence {
+            return self.vacate(cx, name, None);
+        }
+        self.store(cx, name, None);
+        let dropped = old.definition().filter(|_| change.fate == Fate::Dropped);
+        self.announce_removal(cx, statement, name, dropped, !is_withheld(cx, name))?;
+        let stale = Stale::changed(cx, name, &statement.open.end, "it was dropped or renamed");
+        self.vacate(cx, name, Some(stale))
+    }
+
+    /// Writes the records of a statement that drops a table, or else renames it away. Unless
+    /// `is_required`, a table without a description gets none.
+    fn announce_removal(
+        &self,
+        cx: &mut Context,
+        Statement { open, event, text, has_values }: &mut Statement<'_>,
+        name: &TableName,
+        dropped: Option<&Definition>,
+        is_required: bool,
+    ) -> Result<()> {
+        let (history, at) =
+            (&mut cx.output.history, (&*self.era.position(open.position()), open.index));
+        let hides = history.newest(&name.to_string()).as_deref().is_some_and(has_hidden_columns);
+        let resolved = dropped
+            .and_then(|table| history.drop_table(&name.to_string(), table.id.as_deref(), at));
+        if let Some(resolved) = resolved.as_ref().filter(|resolved| resolved.fresh) {
+            cx.output.description(&resolved.description, open.after(open.index));
+        }
+        if resolved.is_none() && !is_required {
+            return Ok(());
+        }
+        let table = Table::without_columns(cx, name)?;
+        let change = resolved.as_ref().and_then(|resolved| resolved.change.as_ref());
+        // The text of CREATE OR REPLACE belongs to the new table, which may have hidden columns.
+        let is_quoted = !*has_values || !hides && dropped.is_none();
+        let ddl = Ddl { logged: Some(*text).filter(|_| is_quoted), change };
+        open.emit_schema_change(cx, &table, &ddl.statement(name), event);
+        open.emit_ddl(cx, &table, &ddl, event)
+    }
+
+    /// Responds to writes and function calls that were logged as text instead of row events.
+    fn follow_writes(
+        &mut self,
+        cx: &mut Context,
+        Statement { open, event, .. }: &mut Statement<'_>,
+        writes: &[(TableName, Effect)],
+    ) -> Result<()> {
+        const REASON: &str = "a session with binlog_format=STATEMENT or MIXED wrote to it";
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let (tables, filter, code) =
+            (cx.state.tables(), &cx.settings.filter, code::STATEMENT_LOGGED);
+        let written = writes.iter().map(|(name, _)| name).filter(|name| tables.contains_key(name));
+        let mut names: Vec<TableName> = written.cloned().collect();
+        if names.is_empty() {
+            // A function, or a view that the lists match, may write any table of its database.
+            let may_be_written = |table: &&TableName| {
+                writes.iter().any(|(name, effect)| {
+                    name.database == table.database
+                        && (*effect == Effect::Call || filter.matches(name))
+                })
+            };
+            names.extend(tables.keys().filter(may_be_written).cloned());
+        }
+        if names.is_empty() && writes.iter().any(|(name, _)| filter.has_database(&name.database)) {
+            let text = format!(
+                "{code}: a session logs statements, so what its triggers and views write to captured tables is lost"
+            );
+            self.notice(cx, code, "", text);
+        }
+        let handling = cx.shared().change_handling.unwrap_or(ChangeHandling::Fail);
+        for name in &names {
+            let what = format!(
+                "the changes of table {name} at {} are not in the binary log: {REASON}",
+                open.start
+            );
+            self.leave_out(
+                cx,
+                open,
+                event,
+                name,
+                Stale { code, reason: REASON.to_owned(), what, handling },
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn consumers(cx: &Context) -> Consumers {
+    match cx.shared() {
+        settings if settings.is_per_table => Consumers::OfTopics,
+        settings if settings.follows_ids => Consumers::ById,
+        _ => Consumers::ByName,
+    }
+}
+
+const fn has_hidden_columns(description: &TableDescription) -> bool {
+    !description.identity.hidden.is_empty()
+}
+
+/// Looks up the table that a change starts from, and takes what moves with it.
+fn predecessor(cx: &mut Context, change: &TableChange) -> Predecessor {
+    let Some(source) = change.source() else { return Predecessor::default() };
+    let Some(known) = cx.state.tables().get(source).cloned() else {
+        let departed = cx.state.header().own.departed.get(&source.to_string());
+        return Predecessor { known: departed.cloned().map(Known::of), jobs: None };
+    };
+    let is_followed =
+        cx.shared().follows_ids && change.is_renamed() && cx.settings.filter.matches(&change.name);
+    Predecessor { known: Some(known), jobs: is_followed.then(|| cx.jobs.remove(source)) }
+}
+
+/// Follows a change of a name that is not captured, if its table has had hidden columns.
+fn follow_departed(cx: &mut Context, change: &TableChange, source: Option<Known>, origin: &str) {
+    let hides = |table: &&Definition| {
+        let described = table.id.as_deref().and_then(|id| cx.output.history.by_id(id));
+        described.as_deref().is_some_and(has_hidden_columns)
+    };
+    let table = source.as_ref().and_then(Known::definition).filter(hides).map(|old| {
+        let untraced = || Definition { is_untraced: true, ..old.clone() };
+        let mut table = change.predict(source.as_ref(), origin).unwrap_or_else(untraced);
+        table.columns.iter_mut().for_each(|column| column.default = None);
+        table
+    });
+    let name = change.name.to_string();
+    if cx.state.header().own.departed.get(&name) != table.as_ref() {
+        let departed = &mut cx.state.header_mut().own.departed;
+        departed.remove(&name);
+        departed.extend(table.map(|table| (name, table)));
+    }
+}
