@@ -3,9 +3,9 @@
 use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 pub(crate) use highwater_database::postgres::connection;
+use highwater_database::standard_literal;
 
 use crate::client::byte_reader::DecodeError;
-use crate::name::literal;
 
 /// Returns the advice to start over with a new snapshot. The advice names `slot`, if given, as the
 /// slot that is replaced.
@@ -16,7 +16,7 @@ pub(crate) fn begin_again(slot: Option<&str>) -> String {
 
 /// Returns the SQL statement that drops a slot.
 pub(crate) fn drop_statement(slot: &str) -> String {
-    format!("SELECT pg_drop_replication_slot({})", literal(slot))
+    format!("SELECT pg_drop_replication_slot({})", standard_literal(slot))
 }
 
 /// Stable error codes, one for each condition.

@@ -168,7 +168,7 @@ fn table_state(input: &[u8]) {
         });
     }
     if let Ok(tracker) = Tracker::load(&Arc::new(Settings::sample()), records, offset) {
-        let _ = (tracker.stale().count(), tracker.jobs().count(), tracker.files());
+        let _ = (tracker.jobs.stale_tables(), tracker.jobs.waiting_count(), tracker.files());
     }
 }
 

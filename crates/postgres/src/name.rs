@@ -3,7 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use highwater_cdc::source::Name;
 use highwater_connector::qualified_name;
+use highwater_database::Engine;
 
 /// A table's schema and name, verbatim.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -58,6 +60,16 @@ impl FromStr for TableName {
     }
 }
 
+impl Name for TableName {
+    fn parse(text: &str) -> Option<Self> {
+        text.parse().ok()
+    }
+
+    fn plain(&self) -> String {
+        Self::plain(self)
+    }
+}
+
 /// Splits a qualified name into its first part, unquoted, and the rest.
 fn split_part(text: &str) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
@@ -80,13 +92,7 @@ fn split_part(text: &str) -> Option<(String, &str)> {
 
 /// Quotes an SQL identifier.
 pub(crate) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-/// Quotes a string literal, for SQL with `standard_conforming_strings` and for replication
-/// commands.
-pub(crate) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+    Engine::Postgres.quoted(name)
 }
 
 /// Joins names for a message. Only the first ten are named.
@@ -133,10 +139,5 @@ mod tests {
         for text in ["", "a", "a.", ".a", "a.b.c", "\"a", "\"a\"b.c"] {
             assert!(text.parse::<TableName>().is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn quotes_in_literals_are_escaped() {
-        assert_eq!(literal("a'b"), "'a''b'");
     }
 }

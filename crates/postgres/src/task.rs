@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::source::Status;
 use highwater_connector::{
     ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, StaleTable, Start, TaskStore,
 };
@@ -129,12 +130,21 @@ impl PostgresTask {
         Ok(())
     }
 
-    fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.watch.as_ref().map(Watch::warnings).unwrap_or_default();
-        if let Phase::Streaming(stream) = &self.phase {
-            warnings.extend(stream.warnings());
+    fn status(&self) -> Status {
+        let checks = self.watch.as_ref().map(Watch::warnings).unwrap_or_default().into_iter();
+        match (&self.phase, &self.watch) {
+            (Phase::Snapshot(opened), _) => {
+                let first =
+                    opened.first.as_ref().map(|first| Status::new(first.activity(), first.facts()));
+                first.unwrap_or_default().with_warnings(Vec::new(), checks)
+            }
+            (Phase::Streaming(stream), Some(watch)) => {
+                Status::new(stream.activity(watch), [stream.facts(), watch.facts()].concat())
+                    .with_warnings(stream.stale_tables(), stream.warnings().chain(checks))
+            }
+            (Phase::Complete, _) => Status::complete(),
+            _ => Status::new("not reading", Vec::new()),
         }
-        warnings
     }
 }
 
@@ -174,8 +184,10 @@ impl SourceTask for PostgresTask {
         items.reserve(self.last_poll_len);
         let read = self.read(&store, &mut items).await;
         self.last_poll_len = items.len();
-        for row in
-            self.delivery().map(|it| std::mem::take(&mut it.output.skipped)).unwrap_or_default()
+        for row in self
+            .delivery()
+            .map(|it| std::mem::take(&mut it.output.shared.skipped))
+            .unwrap_or_default()
         {
             store.skip(row).await?;
         }
@@ -223,7 +235,7 @@ impl SourceTask for PostgresTask {
 
     fn stale_tables(&self) -> Vec<StaleTable> {
         match &self.phase {
-            Phase::Streaming(stream) => stream.stale_tables().to_vec(),
+            Phase::Streaming(stream) => stream.stale_tables(),
             _ => Vec::new(),
         }
     }
@@ -233,36 +245,11 @@ impl SourceTask for PostgresTask {
     }
 
     fn activity(&self) -> String {
-        let activity = match (&self.phase, &self.watch) {
-            (Phase::Snapshot(opened), _) => {
-                opened.first.as_ref().map(|it| it.activity()).unwrap_or_default()
-            }
-            (Phase::Streaming(stream), Some(watch)) => stream.activity(watch),
-            (Phase::Complete, _) => {
-                "the snapshot is complete; snapshot.mode=initial_only reads no changes".to_owned()
-            }
-            _ => "not reading".to_owned(),
-        };
-        match self.warnings().len() {
-            0 => activity,
-            1 => format!("{activity}; 1 warning"),
-            count => format!("{activity}; {count} warnings"),
-        }
+        self.status().activity
     }
 
     fn facts(&self) -> Vec<Fact> {
-        let mut facts = match &self.phase {
-            Phase::Snapshot(opened) => {
-                opened.first.as_ref().map(|it| it.facts()).unwrap_or_default()
-            }
-            Phase::Streaming(stream) => {
-                [stream.facts(), self.watch.as_ref().map(Watch::facts).unwrap_or_default()].concat()
-            }
-            Phase::Closed | Phase::Complete => Vec::new(),
-        };
-        let warnings = self.warnings();
-        facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
-        facts
+        self.status().facts
     }
 
     fn hold(&self) -> Option<Hold> {

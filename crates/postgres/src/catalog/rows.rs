@@ -6,6 +6,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _};
 use highwater_connector::{Column, ConnectorError, ErrorKind, Retry};
+use highwater_database::standard_literal;
 use tokio::time::timeout;
 use tokio_postgres::{CopyOutStream, Row};
 
@@ -13,7 +14,7 @@ use super::server::QueryPoint;
 use super::{BASE_TYPE, Catalog, HIDES_ROWS, KEYS};
 use crate::client::replication_connection::silent;
 use crate::error::{code, from_query};
-use crate::name::{TableName, literal, quoted};
+use crate::name::{TableName, quoted};
 use crate::preflight::row_security;
 use crate::schema::column_type::{json_type, type_id};
 use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
@@ -76,7 +77,8 @@ impl Catalog {
         exported: Option<&str>,
         then: &str,
     ) -> Result<(), ConnectorError> {
-        let import = exported.map(|name| format!("SET TRANSACTION SNAPSHOT {};", literal(name)));
+        let import =
+            exported.map(|name| format!("SET TRANSACTION SNAPSHOT {};", standard_literal(name)));
         let import = import.unwrap_or_default();
         let sql = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {import} {then}");
         self.statement("beginning a read transaction", &sql).await.map_err(|error| {

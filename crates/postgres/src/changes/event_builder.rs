@@ -132,8 +132,6 @@ pub(crate) struct EventBuilder {
     pending: Option<SourceRecord>,
     /// The `BEGIN` record, which is held with the first record so that no offset is stored between them.
     pending_begin: Option<SourceRecord>,
-    /// Reused space for the records of one event.
-    parts: Vec<SourceRecord>,
     /// The position of the last record that was yielded.
     yielded: Option<Reached>,
 }
@@ -155,7 +153,6 @@ impl EventBuilder {
             open: None,
             pending: None,
             pending_begin: None,
-            parts: Vec::new(),
             yielded: None,
         }
     }
@@ -477,7 +474,10 @@ impl EventBuilder {
     fn check_move(&mut self, table: &Table, op: &Event<'_>, may_lack_row: bool) {
         let tracker = &mut self.delivery.tracker;
         if !may_lack_row
-            && tracker.job(&table.name).is_none_or(|job| job.begun.is_none() && !job.is_read)
+            && tracker
+                .jobs
+                .job(&table.name)
+                .is_none_or(|job| job.cursor.begun.is_none() && !job.cursor.is_read)
         {
             return;
         }
@@ -605,7 +605,7 @@ impl EventBuilder {
         let Some(origin) = open.count(|| table.name.plain(), parts, floor) else { return Ok(()) };
         let position =
             |is_last| tracker.position((floor, partial(commit_lsn, index + u64::from(is_last))));
-        output.records((table, op), (origin, Some(xid), lsn), position, &mut self.parts)?;
+        output.change(table, op, origin, output.source(Some(xid), lsn), position)?;
         self.hold(out);
         Ok(())
     }
@@ -614,12 +614,12 @@ impl EventBuilder {
     #[inline]
     fn hold(&mut self, out: &mut Vec<SourceItem>) {
         let Some(open) = &self.open else { return };
-        let Delivery { output, tracker, at: (floor, _), .. } = &self.delivery;
+        let Delivery { output, tracker, at: (floor, _), .. } = &mut self.delivery;
         if let Some(metadata) = open.metadata.as_ref().filter(|_| open.index == 1) {
             self.pending_begin =
                 output.metadata(metadata.begin(), tracker.position((*floor, None)));
         }
-        for record in self.parts.drain(..) {
+        for record in output.shared.records.drain(..) {
             if let Some(earlier) = self.pending.replace(record) {
                 if let Some(begin) = self.pending_begin.take() {
                     out.push(SourceItem::Record(begin));
@@ -647,7 +647,8 @@ impl EventBuilder {
             let Some(origin) = open.count(|| MESSAGES.to_owned(), 1, floor) else { return Ok(()) };
             let position =
                 self.delivery.tracker.position((floor, partial(commit_lsn, origin.index + 1)));
-            self.parts.push(self.delivery.output.message(message, (origin, xid, lsn), position)?);
+            let record = self.delivery.output.message(message, (origin, xid, lsn), position)?;
+            self.delivery.output.shared.records.push(record);
             self.hold(out);
         } else if lsn > floor {
             // From this position the server does not send the message again.

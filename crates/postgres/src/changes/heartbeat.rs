@@ -18,7 +18,6 @@ const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
 /// The heartbeats of a stream.
 pub(super) struct Heartbeat {
-    topic: Arc<str>,
     interval: Duration,
     due: Instant,
     failure: watch::Receiver<Option<String>>,
@@ -28,7 +27,7 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     /// Returns `None` if heartbeats are off.
     pub(super) fn start(settings: &Arc<Settings>) -> Option<Self> {
-        let (topic, interval) = settings.options.heartbeat.clone()?;
+        let (_, interval) = settings.options.heartbeat.clone()?;
         let (report, failure) = watch::channel(None);
         let query = settings.heartbeat_query.clone().map(|query| {
             let settings = Arc::clone(settings);
@@ -43,14 +42,14 @@ impl Heartbeat {
                 }
             })
         });
-        Some(Self { topic, interval, due: Instant::now(), failure, _query: query })
+        Some(Self { interval, due: Instant::now(), failure, _query: query })
     }
 
     /// Appends a heartbeat record if one is due. Call this only between transactions.
-    pub(super) fn beat(&mut self, delivery: &Delivery, items: &mut Vec<SourceItem>) {
+    pub(super) fn beat(&mut self, delivery: &mut Delivery, items: &mut Vec<SourceItem>) {
         if self.due <= Instant::now() && !delivery.tracker.has_changes() {
             self.due = Instant::now() + self.interval;
-            delivery.heartbeat(&self.topic, items);
+            delivery.heartbeat(items);
         }
     }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_database::standard_literal;
 
 use super::spool::{Replay, Spool};
 use super::wal_receiver::{Reader, Wal};
 use crate::client::replication_connection::Session;
 use crate::error::code;
-use crate::name::{literal, quoted};
+use crate::name::quoted;
 use crate::offset::lsn::Lsn;
 use crate::pgoutput::{Decoder, Message};
 use crate::settings::Settings;
@@ -72,7 +73,8 @@ impl Input {
         } else {
             "proto_version '1'"
         };
-        let (slot, publication) = (quoted(&settings.slot), literal(&quoted(&settings.publication)));
+        let (slot, publication) =
+            (quoted(&settings.slot), standard_literal(&quoted(&settings.publication)));
         let messages = if protocol.has_messages { ", messages 'true'" } else { "" };
         let sql = format!(
             "START_REPLICATION SLOT {slot} LOGICAL {from} ({version}, publication_names {publication}{messages})"

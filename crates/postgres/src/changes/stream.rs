@@ -22,16 +22,14 @@ use crate::monitor::Watch;
 use crate::monitor::retained_wal::bytes;
 use crate::offset::lsn::Lsn;
 use crate::offset::{Reached, State, StoredOffset};
-use crate::output::delivery::{Delivery, NOTICES};
+use crate::output::delivery::Delivery;
 use crate::output::revise::Revision;
 use crate::pgoutput::Message;
 use crate::settings::{Settings, signals_topic};
 use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::incremental::{Incremental, StepContext};
-use crate::snapshot::request;
 use crate::snapshot::signal;
 use crate::tracking::compare::Survey;
-use crate::tracking::jobs::stale_notice;
 
 /// An idle position is stored at most this often (rule P1).
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
@@ -92,8 +90,6 @@ pub(crate) struct Stream {
     /// The next transaction commits here or later.
     next_commit: Lsn,
     barrier: Option<Barrier>,
-    /// The tables whose consumers have stale copies, as of the last change of the state.
-    stale: Vec<StaleTable>,
     stored: Reached,
     /// False until the offset at the end of a preceding snapshot is stored.
     is_snapshot_stored: bool,
@@ -127,7 +123,6 @@ impl Stream {
                 delivery.tracker.header().next_signal,
             ),
             incremental: Incremental::new(Arc::clone(settings), stored.0),
-            stale: delivery.tracker.stale().collect(),
             engine: EventBuilder::new(delivery, ChangeLog::new(running), settings.skipped),
             settings: Arc::clone(settings),
             store: Arc::clone(store),
@@ -302,7 +297,7 @@ impl Stream {
             if record.offset < delivery.tracker.header().next_signal {
                 continue;
             }
-            request::take(&mut delivery.tracker, &record);
+            signal::take_request(delivery, &record);
             delivery.checkpoint(items);
             // The request may name a table that is newer than the last survey.
             watch.hurry();
@@ -314,7 +309,7 @@ impl Stream {
             delivery.checkpoint(items);
             watch.hurry();
         }
-        if delivery.has_notifications() {
+        if delivery.tracker.jobs.has_changes() {
             delivery.flush(items);
         }
         if let Some(heartbeat) =
@@ -327,10 +322,7 @@ impl Stream {
                 .step(&mut StepContext { delivery, changes, store: &self.store, passed, items })
                 .await?;
         }
-        if !items.is_empty() {
-            self.stale = delivery.tracker.stale().collect();
-        }
-        if self.barrier == Some(Barrier::Reading) && delivery.tracker.jobs().next().is_none() {
+        if self.barrier == Some(Barrier::Reading) && delivery.tracker.jobs.is_idle() {
             self.barrier = Some(Barrier::Passed);
         }
         Ok(())
@@ -343,7 +335,7 @@ impl Stream {
             (signals_topic(&self.settings.prefix), delivery.tracker.header().next_signal);
         self.store.read_back(&topic, next, &mut |record| records.push(record)).await?;
         for record in records {
-            request::take(&mut delivery.tracker, &record);
+            signal::take_request(delivery, &record);
             delivery.checkpoint(items);
         }
         Ok(())
@@ -358,8 +350,8 @@ impl Stream {
         self.barrier == Some(Barrier::Passed)
     }
 
-    pub(crate) fn stale_tables(&self) -> &[StaleTable] {
-        &self.stale
+    pub(crate) fn stale_tables(&self) -> Vec<StaleTable> {
+        self.engine.delivery.tracker.jobs.stale_tables()
     }
 
     fn apply_survey(
@@ -375,7 +367,7 @@ impl Stream {
         let names =
             delivery.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
         for (_, table) in names.filter(|(_, it)| !outputs.contains(&it.name)) {
-            delivery.output.topics.release(&table.name.to_string());
+            delivery.output.shared.topics.release(&table.name.to_string());
         }
         let mut revision = Revision::new(&survey.inventory, passed, true);
         delivery.revise(&mut revision);
@@ -386,7 +378,8 @@ impl Stream {
             self.engine.labels.clear();
             delivery.note(notice);
         }
-        let read: HashSet<_> = delivery.tracker.jobs().map(|(name, _)| name.clone()).collect();
+        let read: HashSet<_> =
+            delivery.tracker.jobs.waiting().map(|(name, _)| name.clone()).collect();
         delivery.introduce(&mut revision, |name| read.contains(name));
         delivery.write_revision(&revision, items)?;
         for (name, reason) in omissions.iter().filter(|(name, _)| read.contains(name)) {
@@ -403,7 +396,7 @@ impl Stream {
         delivery.must_store |= !delivery.tracker.tables().map(|(oid, _)| oid).eq(before)
             || !revised.is_empty()
             || *delivery.tracker.families() != families
-            || delivery.tracker.jobs().next().is_some() && has_changes;
+            || !delivery.tracker.jobs.is_idle() && has_changes;
         if has_changes {
             self.engine.forget_attributions();
         }
@@ -483,17 +476,14 @@ impl Stream {
         self.incremental.facts(&self.engine.delivery)
     }
 
-    /// Returns the recent table changes and the stale tables, as sentences.
+    /// Returns the recent table changes and the current warnings, as sentences.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let Delivery { notices, repeats, described, .. } = &self.engine.delivery;
-        let stale = |it: &StaleTable| format!("{}; {}", it.reason, stale_notice(&it.table));
+        let Delivery { notices, warnings, output, .. } = &self.engine.delivery;
         notices
             .iter()
-            .chain(repeats.iter().take(NOTICES))
-            .chain(described.warnings.values().flatten().take(NOTICES))
             .cloned()
-            .chain(self.stale.iter().take(NOTICES).map(stale))
-            .chain(self.engine.delivery.output.topics.warnings().take(NOTICES))
+            .chain(warnings.texts())
+            .chain(output.shared.topics.warnings())
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))
     }
 

@@ -7,7 +7,7 @@ use crate::error::code;
 use crate::monitor::retained_wal::WalRetention;
 use crate::preflight::plan::Plan;
 use crate::preflight::{self, WalSenders, role};
-use crate::settings::{Adopt, Settings, SnapshotMode};
+use crate::settings::{Adopt, Settings};
 use crate::startup::start_decision::{Slot, invalidation, slot_without_offset};
 
 /// Checks a connector's database and returns the findings.
@@ -24,7 +24,7 @@ pub(crate) async fn examine(
     let (capacity, (inventory, _)) =
         (catalog.capacity().await?, catalog.inventory(settings, None).await?);
     let is_first = offset.is_none();
-    let is_streamed = settings.snapshot != SnapshotMode::InitialOnly;
+    let is_streamed = settings.snapshot.streams();
     let mut problems = preflight::server_problems(settings, &capacity, i64::from(slot.is_none()));
     let (plan, of_tables) = preflight::table_problems(settings, &inventory, is_first);
     problems.extend(of_tables);
@@ -37,7 +37,7 @@ pub(crate) async fn examine(
     let mut findings: Vec<Finding> = problems.iter().map(Finding::from_error).collect();
     let is_ready = findings.is_empty();
     // These modes replace a slot that is missing or lost.
-    let is_replaced = matches!(settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always);
+    let is_replaced = settings.snapshot.may_start_over();
     let of_slot = of_slot(&settings.slot, !is_first && is_streamed, slot.as_ref());
     findings.extend(
         of_slot.map(

@@ -1,17 +1,16 @@
 //! Writes the records of snapshots and of the table state, between transactions.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::debezium::side::Notification;
-use highwater_cdc::decode::TABLE_HEADER;
+use highwater_cdc::source::{Cleanup, NoRow, Warnings};
 use highwater_cdc::{Op, Origin, SnapshotMark};
-use highwater_connector::{ConnectorError, SourceItem, SourceRecord};
+use highwater_connector::{ConnectorError, SourceItem};
 
+use super::Output;
 use super::describe::Described;
 use super::row::{Image, RowError};
-use super::{Event, Output};
 use crate::offset::Reached;
 use crate::offset::lsn::Lsn;
 use crate::pgoutput::Tuple;
@@ -19,7 +18,7 @@ use crate::schema::table_schema::Table;
 use crate::tracking::Tracker;
 
 /// The number of recent table changes that the status shows.
-pub(crate) const NOTICES: usize = 10;
+const NOTICES: usize = 10;
 
 /// The position and time that the records of a snapshot carry.
 #[derive(Clone, Debug)]
@@ -51,40 +50,30 @@ pub(crate) struct Delivery {
     pub(crate) at: Reached,
     /// The event index of the next snapshot record.
     pub(crate) index: u64,
-    /// Keys whose snapshot rows are in a table's topic although no offset covers them.
-    pub(crate) delivered: HashSet<Bytes>,
     /// Whether the offset must be stored before anything else is written.
     pub(crate) must_store: bool,
-    /// The notifications that the next flush writes.
-    pub(super) notifications: Vec<Notification>,
-    /// Warnings about the snapshots of this run that repeated the rows of a table without a key.
-    pub(crate) repeats: BTreeSet<String>,
+    /// The warnings about hidden columns and repeated rows.
+    pub(crate) warnings: Warnings,
     /// The recent table changes, as sentences.
     pub(crate) notices: VecDeque<String>,
     pub(crate) described: Described,
     /// The position and event index below which an earlier run has written all events to the trail.
     pub(crate) trail_end: Option<(String, u64)>,
-    /// Reused space for the record of one row.
-    parts: Vec<SourceRecord>,
 }
 
 impl Delivery {
     pub(crate) fn new(output: Output, tracker: Tracker) -> Self {
         let (at, index) = ((tracker.offset.lsn, tracker.offset.partial), tracker.header().index);
-        let (delivered, notifications, repeats, parts) = Default::default();
         Self {
             output,
             tracker,
             at,
             index,
-            delivered,
             must_store: false,
-            notifications,
-            repeats,
+            warnings: Warnings::default(),
             notices: VecDeque::new(),
             described: Described::default(),
             trail_end: None,
-            parts,
         }
     }
 
@@ -113,26 +102,6 @@ impl Delivery {
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
     }
 
-    /// Writes `SNAPSHOT_BEGIN` on a trail.
-    pub(crate) fn begin(
-        &mut self,
-        table: &Table,
-        stamp: &Stamp,
-        items: &mut Vec<SourceItem>,
-    ) -> Result<(), ConnectorError> {
-        self.mark(table, Op::SnapshotBegin(&stamp.position), stamp, items)
-    }
-
-    /// Writes `SNAPSHOT_END` on a trail.
-    pub(crate) fn end(
-        &mut self,
-        table: &Table,
-        stamp: &Stamp,
-        items: &mut Vec<SourceItem>,
-    ) -> Result<(), ConnectorError> {
-        self.mark(table, Op::SnapshotEnd(&stamp.position), stamp, items)
-    }
-
     /// Writes a snapshot row, unless the table's topic already has it.
     pub(crate) fn row(
         &mut self,
@@ -142,83 +111,80 @@ impl Delivery {
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let image = row.map_err(RowError::clone).and_then(|row| Image::after(table, row));
-        if !self.delivered.is_empty()
-            && self
-                .output
-                .key(table, image.as_ref().ok().copied())
-                .is_some_and(|key| self.delivered.remove(&key))
-        {
+        if image.as_ref().is_ok_and(|row| self.output.shared.take_delivered(&table.schema, *row)) {
             return Ok(());
         }
-        let from = items.len();
-        self.emit(table, image.map(Op::Read), stamp, items)?;
+        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let source = self.output.source(stamp.xid, stamp.lsn);
+        self.output
+            .change(table, image.map(Op::Read), origin, source, |_| Arc::clone(&position))?;
         // A restart cannot tell which rows of a chunk are in the log, so a log transaction must end with the chunk.
         if !self.output.settings.options.has_row_keys()
             && !table.row_key.is_empty()
-            && let Some(SourceItem::Record(record)) = items[from..].last_mut()
+            && let Some(record) = self.output.shared.records.last_mut()
         {
             record.boundary = false;
         }
+        self.take_records(items);
         Ok(())
     }
 
-    /// Writes a tombstone for a key that vanished from the table without a delete.
+    /// Writes a tombstone for a key that vanished from the table without a delete. The key comes
+    /// with its partition.
     pub(crate) fn tombstone(
         &mut self,
         table: &Table,
-        (partition, key): (i32, Bytes),
+        key: (i32, Bytes),
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        self.emit(table, Ok(Op::Truncate), stamp, items)?;
-        if let Some(SourceItem::Record(record)) = items.last_mut() {
-            (record.partition, record.key, record.value) = (Some(partition), Some(key), None);
-            record.values = None;
-            record.headers.push((TABLE_HEADER, table.name.to_string().into()));
-            // A tombstone is the second part of a delete.
-            record.hw.iter_mut().for_each(|hw| hw.part = 1);
-        }
+        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let source = self.output.source(stamp.xid, stamp.lsn);
+        self.output.shared.tombstone(&table.schema, key, origin, source, &position)?;
+        self.take_records(items);
         Ok(())
     }
 
-    /// Writes a snapshot mark on a trail. Per-table topics get none, because their
-    /// consumers do not expect them.
-    fn mark(
+    /// Writes the mark or the truncate record of a cleanup, if it has one.
+    pub(crate) fn clean_up(
         &mut self,
         table: &Table,
-        op: Op<'_, Image<'_>>,
+        cleanup: Cleanup,
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        if self.output.is_per_table() { Ok(()) } else { self.emit(table, Ok(op), stamp, items) }
+        cleanup.op(&stamp.position).map_or(Ok(()), |op| self.mark(table, op, stamp, items))
     }
 
-    /// Writes one record of a snapshot.
-    pub(crate) fn emit(
+    /// Writes a record that has no row.
+    pub(super) fn mark(
         &mut self,
         table: &Table,
-        op: Event<'_>,
+        op: Op<'_, NoRow>,
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        let origin = Origin {
+        let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+        let source = self.output.source(stamp.xid, stamp.lsn);
+        self.output.shared.change(&table.schema, op, origin, source, |_| Arc::clone(&position))?;
+        self.take_records(items);
+        Ok(())
+    }
+
+    /// Returns the origin of the next record between transactions, and counts that record.
+    fn next_origin<'a>(&mut self, stamp: &'a Stamp) -> Origin<'a> {
+        self.index += 1;
+        Origin {
             position: &stamp.position,
-            index: self.index,
+            index: self.index - 1,
             time_us: stamp.time_us,
             snapshot: Some(stamp.mark),
             sequence: Some((stamp.lsn.0, stamp.lsn.0)),
             ..Origin::default()
-        };
-        self.index += 1;
-        let position = self.tracker.position(self.at);
-        let position = |_| Arc::clone(&position);
-        self.output.records(
-            (table, op),
-            (origin, stamp.xid, stamp.lsn),
-            position,
-            &mut self.parts,
-        )?;
-        items.extend(self.parts.drain(..).map(SourceItem::Record));
-        Ok(())
+        }
+    }
+
+    fn take_records(&mut self, items: &mut Vec<SourceItem>) {
+        items.extend(self.output.shared.records.drain(..).map(SourceItem::Record));
     }
 }

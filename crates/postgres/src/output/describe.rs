@@ -1,7 +1,7 @@
 //! Turns a table's columns into a stored description with ids, and announces the change (rules R4,
 //! R9 and R10).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_cdc::Op;
@@ -20,6 +20,8 @@ use crate::schema::column_type::has_same_text;
 use crate::schema::identity::{column_id, dropped_ids, root_of, unproven_id};
 use crate::schema::lineage::rule_names;
 use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, restricting};
+
+const HIDDEN_COLUMNS: &str = "hidden columns";
 
 /// A table as the stream or the catalog shows it.
 #[derive(Debug)]
@@ -50,13 +52,11 @@ pub(crate) enum Moment {
     Query(Visibility),
 }
 
-/// The facts about this run's descriptions that the schema topic does not hold.
+/// The moments of the descriptions that are newer than the last catalog check.
 #[derive(Debug, Default)]
 pub(crate) struct Described {
     /// The tables that changed since the last catalog check, and the roots of their partition trees.
     moments: HashMap<u32, Moment>,
-    /// The warnings about columns that are hidden although no rule names them.
-    pub(crate) warnings: BTreeMap<u32, Vec<String>>,
 }
 
 impl Described {
@@ -94,7 +94,11 @@ impl Delivery {
         name: &TableName,
         at: At<'_>,
     ) -> Option<Arc<TableDescription>> {
-        self.output.history.previous(&name.to_string(), Some(&self.tracker.table_id(oid)), at)
+        self.output.shared.history.previous(
+            &name.to_string(),
+            Some(&self.tracker.table_id(oid)),
+            at,
+        )
     }
 
     /// Applies the column rules to a table, with the memory of what they hid before.
@@ -109,7 +113,7 @@ impl Delivery {
             identity: &observed.identity,
             columns: origins,
         };
-        rules.follow(&self.output.history, &table, at)
+        rules.follow(&self.output.shared.history, &table, at)
     }
 
     /// Finds or creates the description of a table at a position and event index.
@@ -120,27 +124,27 @@ impl Delivery {
         for (column, origin) in observed.columns.iter_mut().zip(origins) {
             column.id = origin.id;
             let known = facts.columns.get(&column.name);
-            if let (Some(modes), Some(known)) = (&self.output.modes, known) {
+            if let (Some(modes), Some(known)) = (&self.output.settings.modes, known) {
                 column.json_type = json_type(&known.logical_type(), Some(modes)).to_owned();
                 column.key = facts.key.contains(&column.name);
                 observed.keys_certain = false;
             }
             column.key &= !facts.lacks_key;
         }
-        let mut resolved = self.output.history.resolve(&name.to_string(), observed, at);
+        let mut resolved = self.output.shared.history.resolve(&name.to_string(), observed, at);
         pair_by_name_across_trees(&mut resolved);
         let doubt = revealed.first().map(|column| revealed_cause(column));
         let doubt = doubt.or_else(|| doubt_about(&resolved));
-        self.warn_about_columns(oid, warnings);
+        self.warn_about_columns(oid, &warnings);
         Version { resolved, rules, doubt }
     }
 
-    pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: Vec<String>) {
-        let known = self.described.warnings.remove(&oid).unwrap_or_default();
-        for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
-            tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{warning}");
+    /// Replaces the warnings about a table's columns that are hidden although no rule names them.
+    pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: &[String]) {
+        match warnings.is_empty() {
+            true => self.warnings.clear(HIDDEN_COLUMNS, oid),
+            false => self.warnings.raise(HIDDEN_COLUMNS, oid, warnings.join("\n")),
         }
-        self.described.warnings.extend((!warnings.is_empty()).then_some((oid, warnings)));
     }
 
     /// Returns the version of a table that a snapshot reads, and appends the records of a new one.
@@ -231,7 +235,7 @@ impl Delivery {
             let (table, statement) =
                 (self.output.bare_table(description)?, &change.statement(Dialect::Postgres));
             let op = Op::Ddl { statement, is_inferred: true, change: Some(change) };
-            self.emit(&table, Ok(op), stamp, items)?;
+            self.mark(&table, op, stamp, items)?;
         }
         if resolved.fresh {
             let position = self.tracker.position(self.at);

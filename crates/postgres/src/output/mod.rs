@@ -6,25 +6,25 @@ pub(crate) mod revise;
 pub(crate) mod row;
 mod side;
 
+use std::fmt;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use highwater_cdc::columns::ColumnRules;
-use highwater_cdc::encode::{Encoder as _, Format, ValueModes};
-use highwater_cdc::route::{RecordFactory, Route, TopicRegistry, TopicRule, description_record};
-use highwater_cdc::schema::{SchemaHistory, TableSchema};
+use highwater_cdc::encode::Format;
+use highwater_cdc::route::description_record;
+use highwater_cdc::schema::TableSchema;
 use highwater_cdc::settings::raise_record_limit;
 use highwater_cdc::skip::RowId;
+use highwater_cdc::source::{self, Gap, Rejected};
 pub(crate) use highwater_cdc::task::now_us;
 use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, Routing, SkippedRow,
-    SourceRecord, TableDescription, Type, schema_topic,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, SourceRecord,
+    TableDescription, Type, schema_topic,
 };
 
 use crate::error::{code, unreadable};
-use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::schema::table_schema::{Definition, Table, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
@@ -40,10 +40,16 @@ const SOURCE_FIELDS: &[(&str, Type)] = &[
 
 /// PostgreSQL's fields in the envelope's `source`.
 #[derive(Clone, Copy, Debug)]
-struct Source {
+pub(crate) struct Source {
     xid: Option<u32>,
     lsn: Lsn,
     has_modes: bool,
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.lsn.fmt(f)
+    }
 }
 
 impl SourceFields for Source {
@@ -72,20 +78,9 @@ pub(crate) fn format(settings: &Settings) -> Format {
 /// Builds one task's records. The snapshot passes it on to the stream.
 #[derive(Debug)]
 pub(crate) struct Output {
-    /// All versions of the captured tables.
-    pub(crate) history: SchemaHistory,
-    /// Debezium's value modes, if they are configured.
-    pub(crate) modes: Option<ValueModes>,
-    /// The limit on a record's key and value together, in bytes.
-    pub(crate) record_limit: usize,
-    /// Whether undeliverable rows are skipped (rule R5).
-    pub(crate) is_tolerant: bool,
-    /// Skipped rows that have not been reported to the worker yet.
-    pub(crate) skipped: Vec<SkippedRow>,
+    /// The table versions, the topics, and the records of the newest event.
+    pub(crate) shared: source::Output,
     pub(crate) settings: Arc<Settings>,
-    records: RecordFactory,
-    routing: Routing,
-    pub(crate) topics: TopicRegistry,
     schema_topic: Arc<str>,
     database: String,
     /// The placeholder table in the `source` block of a logical decoding message.
@@ -100,20 +95,9 @@ impl Output {
         generation: Generation,
         stored: Vec<TableDescription>,
     ) -> Self {
-        let route = match settings.routing {
-            Routing::Tables(_) => Route::PerTable { tombstones: settings.tombstones },
-            Routing::Trail(_) | Routing::Shared(_) => Route::Trail,
-        };
         Self {
-            history: SchemaHistory::new(stored),
-            modes: settings.modes,
-            record_limit: settings.record_limit,
-            is_tolerant: false,
-            skipped: Vec::new(),
+            shared: source::Output::new(settings, format(settings), generation, stored),
             settings: Arc::new(settings.clone()),
-            records: RecordFactory::new(format(settings), route, generation, &settings.options),
-            routing: settings.routing.clone(),
-            topics: TopicRegistry::new(TopicRule::Debezium, Vec::new()),
             schema_topic: schema_topic(&settings.prefix).into(),
             database: database.to_owned(),
             message_table: None,
@@ -121,21 +105,26 @@ impl Output {
     }
 
     pub(crate) const fn generation(&self) -> Generation {
-        self.records.generation
+        self.shared.generation()
     }
 
     pub(crate) const fn set_generation(&mut self, generation: Generation) {
-        self.records.generation = generation;
+        self.shared.factory.generation = generation;
+    }
+
+    /// Returns PostgreSQL's fields for a record at `lsn`.
+    pub(crate) fn source(&self, xid: Option<u32>, lsn: Lsn) -> Source {
+        Source { xid, lsn, has_modes: self.settings.modes.is_some() }
     }
 
     /// Returns true if a row can be skipped, by error tolerance or by an operator's permission.
     pub(crate) fn may_skip_rows(&self) -> bool {
-        self.is_tolerant || !self.settings.options.skips.is_empty()
+        self.shared.is_tolerant || !self.settings.options.skips.is_empty()
     }
 
     /// Returns true if each table has its own topic.
     pub(crate) const fn is_per_table(&self) -> bool {
-        self.records.route.is_per_table()
+        self.shared.factory.route.is_per_table()
     }
 
     /// Returns the record that stores a table description.
@@ -147,44 +136,12 @@ impl Output {
         description_record(&self.schema_topic, description, position)
     }
 
-    /// Gives the tables of earlier runs their topics back. `is_kept` reports whether a table was
-    /// captured in the last run and still is.
-    pub(crate) fn restore_topics(&mut self, is_kept: impl Fn(&TableName) -> bool) {
-        let Routing::Tables(prefix) = &self.routing else { return };
-        for name in self.history.tables().filter_map(|name| name.parse::<TableName>().ok()) {
-            let (table, wanted) = (name.to_string(), format!("{prefix}.{}", name.plain()));
-            match is_kept(&name) {
-                true => self.topics.restore(&table, &wanted),
-                false => self.topics.remember(&table, &wanted),
-            }
-        }
-    }
-
-    /// Returns the topic of a table's records.
-    ///
-    /// # Errors
-    /// When another table has that topic, or Kafka would reject its name.
-    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>, ConnectorError> {
-        let Routing::Tables(prefix) = &self.routing else {
-            return Ok(self.routing.named().concat().into());
-        };
-        let wanted = format!("{prefix}.{}", name.plain());
-        self.topics.claim(&name.to_string(), &wanted).map_err(|error| {
-            ConnectorError::stop(
-                code::TOPIC_NAME,
-                ErrorKind::Configuration,
-                error.to_string(),
-                "exclude the table from capture, rename it, or set topic.routing=trail",
-            )
-        })
-    }
-
     /// Prepares a version of a table for its rows.
     ///
     /// # Errors
     /// When the table cannot have its topic, or its key has no Debezium form.
     pub(crate) fn table(&mut self, definition: Definition<'_>) -> Result<Table, ConnectorError> {
-        let topic = self.topic(definition.name)?;
+        let topic = self.shared.topic(definition.name)?;
         Table::new(definition, &self.settings, &self.database, topic)
     }
 
@@ -206,19 +163,19 @@ impl Output {
         })
     }
 
-    /// Appends the records of a change at `lsn` to `out`; see [`RecordFactory::records`]. A row that
-    /// cannot be delivered becomes a gap record if errors are tolerated or the row is listed.
+    /// Appends the records of a change to those of [`Self::shared`]. A row that cannot be delivered
+    /// becomes a gap record if errors are tolerated or the row is listed.
     ///
     /// # Errors
     /// When the row cannot be delivered, and that is not tolerated. Nothing is appended then.
-    pub(crate) fn records(
+    pub(crate) fn change(
         &mut self,
-        (table, op): (&Table, Event<'_>),
-        (origin, xid, lsn): (Origin<'_>, Option<u32>, Lsn),
+        table: &Table,
+        op: Event<'_>,
+        origin: Origin<'_>,
+        source: Source,
         mut position: impl FnMut(bool) -> Arc<dyn Position>,
-        out: &mut Vec<SourceRecord>,
     ) -> Result<(), ConnectorError> {
-        let (from, source) = (out.len(), Source { xid, lsn, has_modes: self.modes.is_some() });
         let (before, after) = match op {
             Ok(Op::Create(row) | Op::Read(row)) => (None, Some(row)),
             Ok(Op::Update { before, after, .. }) => (before, Some(after)),
@@ -234,58 +191,32 @@ impl Output {
             source,
             now_us: now_us(),
         };
-        let encoded =
-            op.and_then(|op| self.records.records(&Change { op, ..change }, &mut position, out));
-        let size = |it: &SourceRecord| it.key.iter().chain(&it.value).map(|part| part.len()).sum();
-        let failure = match encoded {
-            Ok(()) => match out[from..].iter().map(size).find(|size| self.record_limit < *size) {
-                None => return Ok(()),
-                Some(size) => RowError::TooLarge(size, None),
-            },
-            Err(error) => error,
+        let failure = match op.map(|op| self.shared.encode(&Change { op, ..change }, &mut position))
+        {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(Rejected::TooLarge(size))) => RowError::TooLarge(size, None),
+            Ok(Err(Rejected::Value(error))) | Err(error) => error,
         };
-        out.truncate(from);
         let row = after.or(before);
-        let key = match &failure {
-            RowError::TooLarge(_, Some(key)) => self.key(table, Image::after(table, key).ok()),
-            _ => self.key(table, row),
+        let keyed = match &failure {
+            RowError::TooLarge(_, Some(key)) => Image::after(table, key).ok(),
+            _ => row,
         };
+        let key = keyed.and_then(|row| self.shared.key(&table.schema, row));
         let values = || row.map_or_else(|| format!("{failure:?}").into(), |row| row.lossy());
         let place = origin.lane.map(|_| (origin.position, origin.index));
         let id = RowId::new(place, (&table.name.to_string(), key.as_deref()), values);
-        let mut error = self.error((table, &id), lsn, key.as_deref(), &failure);
-        let note = match self.settings.options.skips.note(&id) {
-            None if !self.is_tolerant => return Err(error),
-            note => note.unwrap_or_default(),
-        };
-        error.what += &note;
-        let what =
-            format!("a row of {} was skipped: {}{note}", table.name, failure.without_values());
-        let gap = Change { op: Op::Gap { code: error.code, what: &what }, ..change };
-        self.records.records(&gap, position, out).map_err(|_| error.clone())?;
-        let hw = out.last_mut().and_then(|record| {
-            record.key.clone_from(&key);
-            record.hw.clone()
-        });
-        // Debezium's consumers do not expect gap records.
-        if self.is_per_table() {
-            out.truncate(from);
-        }
-        let value =
+        let error = self.error(table, &id, source.lsn, key.as_deref(), &failure);
+        let dead_letter =
             row.filter(|_| !matches!(failure, RowError::TooLarge(..))).map(|row| row.lossy());
-        self.skipped.push(SkippedRow { error, topic: Arc::clone(schema.topic()), key, value, hw });
-        Ok(())
-    }
-
-    /// Returns the record key of a row, if it can be encoded within the record limit.
-    pub(crate) fn key(&mut self, table: &Table, row: Option<Image<'_>>) -> Option<Bytes> {
-        let key = self.records.encoder.key(&table.schema, row?, None).ok()??;
-        (key.len() < self.record_limit / 2).then_some(key)
+        let gap = Gap { id, key, error, cause: failure.without_values(), dead_letter };
+        self.shared.gap(&change, gap, position)
     }
 
     fn error(
         &self,
-        (table, id): (&Table, &RowId),
+        table: &Table,
+        id: &RowId,
         lsn: Lsn,
         key: Option<&[u8]>,
         failure: &RowError,
@@ -307,7 +238,7 @@ impl Output {
             );
             return ConnectorError::stop(code::VALUE, ErrorKind::Data, what, remedy);
         };
-        let limit = self.record_limit;
+        let limit = self.settings.record_limit;
         ConnectorError::stop(
             code::TOO_LARGE,
             ErrorKind::Data,

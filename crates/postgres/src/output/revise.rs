@@ -63,7 +63,7 @@ impl Delivery {
         self.described.forget(&inventory.visibility);
         self.describe_departing(revision);
         let mut due = Vec::new();
-        for before in self.output.history.current() {
+        for before in self.output.shared.history.current() {
             let Some(oid) = prefix.oid(before.identity.id.as_deref()) else { continue };
             let table = inventory.tables.get(&oid);
             let root = table.filter(|table| self.has_columns(inventory, table));
@@ -104,11 +104,13 @@ impl Delivery {
     ) {
         let (inventory, settings) = (revision.inventory, Arc::clone(&self.output.settings));
         let mut new: Vec<&Table> = inventory.captured().collect();
-        new.retain(|table| self.output.history.by_id(&self.tracker.table_id(table.oid)).is_none());
+        new.retain(|table| {
+            self.output.shared.history.by_id(&self.tracker.table_id(table.oid)).is_none()
+        });
         new.sort_by_key(|table| inventory.lineage(table).count());
         for table in new {
             let Some(state) = self.tracker.checked(table.oid) else { continue };
-            let is_wanted = !settings.is_per_table()
+            let is_wanted = !settings.is_per_table
                 && (state.is_announced || self.is_merged_root(inventory, table))
                 && !is_read(&table.name);
             if !self.has_columns(inventory, table) {
@@ -131,7 +133,7 @@ impl Delivery {
         let outputs: Vec<_> = outputs.map(|(oid, state)| (oid, state.clone())).collect();
         for (oid, state) in outputs {
             // A description of release 0.2.0 can begin after the stored position.
-            let released = self.output.history.newest(&state.name.to_string());
+            let released = self.output.shared.history.newest(&state.name.to_string());
             let released = released.filter(|newest| newest.identity.id.is_none());
             let after_released =
                 released.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
@@ -172,7 +174,7 @@ impl Delivery {
             if let Some(column) = followed.revealed.first() {
                 self.tracker.note_doubt(oid, None, revealed_cause(column));
             } else if stored.is_some()
-                || !followed.hidden.is_empty() && self.output.topic(&name).is_ok()
+                || !followed.hidden.is_empty() && self.output.shared.topic(&name).is_ok()
             {
                 self.add_version(revision, shape, at);
             }
@@ -212,7 +214,7 @@ impl Delivery {
                 self.output.bare_table(&description)?,
                 Op::Gap { code: CHANGES_REPLACED, what: &what },
             );
-            self.emit(&table, Ok(op), &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
+            self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
         }
         tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
         self.note(what);
@@ -221,7 +223,7 @@ impl Delivery {
 
     /// Returns the newest description of the table that has a name, or else of the last that had it.
     pub(crate) fn newest(&self, name: &TableName) -> Option<Arc<TableDescription>> {
-        let (history, text) = (&self.output.history, name.to_string());
+        let (history, text) = (&self.output.shared.history, name.to_string());
         let mut outputs =
             self.tracker.tables().filter(|(_, it)| it.is_output() && it.name == *name);
         let own = outputs.find_map(|(oid, _)| history.by_id(&self.tracker.table_id(oid)));
@@ -256,7 +258,7 @@ impl Delivery {
         columns: &CheckedColumns,
     ) -> TableFacts {
         let lineage = self.tracker.with_former_parents(&inventory.rule_lineage(table));
-        let facts = columns.facts(table, self.output.modes.is_some());
+        let facts = columns.facts(table, self.output.settings.modes.is_some());
         TableFacts { lineage, ..facts }
     }
 
@@ -287,7 +289,7 @@ impl Delivery {
                 && checked.equal(before)
         };
         // A table that cannot have its topic must leave no description, which a restart would trust.
-        if before.is_some_and(is_current) || self.output.topic(name).is_err() {
+        if before.is_some_and(is_current) || self.output.shared.topic(name).is_err() {
             return;
         }
         let facts = &self.checked_facts(inventory, table, &checked);
@@ -325,12 +327,12 @@ impl Delivery {
     }
 
     fn describe_drop(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
-        self.warn_about_columns(oid, Vec::new());
+        self.warn_about_columns(oid, &[]);
         if !self.reports_removals() {
             return;
         }
         let (id, at) = (before.identity.id.as_deref(), (&*revision.position, self.index));
-        if let Some(resolved) = self.output.history.drop_table(&before.table, id, at) {
+        if let Some(resolved) = self.output.shared.history.drop_table(&before.table, id, at) {
             self.keep(revision, oid, resolved);
         }
     }
@@ -368,7 +370,7 @@ impl Delivery {
         let observed =
             ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
         let mut resolved =
-            self.output.history.resolve(&table, observed, (&revision.position, self.index));
+            self.output.shared.history.resolve(&table, observed, (&revision.position, self.index));
         resolved.change.take_if(|change| {
             change.actions.retain(is_about_table);
             !is_change || change.actions.is_empty()
@@ -389,7 +391,7 @@ impl Delivery {
             let has_stayed = |table| parents(table).eq(old.places.iter().map(|place| place.parent));
             root.is_some_and(|root| inventory.tables.contains_key(&root))
                 && !inventory.tables.get(oid).is_some_and(has_stayed)
-                && self.output.history.by_id(&prefix.table_id(*oid)).is_none()
+                && self.output.shared.history.by_id(&prefix.table_id(*oid)).is_none()
         };
         let place = |(oid, old): (u32, &TableState)| {
             let mut place = TableDescription { table: old.name.to_string(), ..Default::default() };

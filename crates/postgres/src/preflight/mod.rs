@@ -19,7 +19,7 @@ use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};
 use crate::name::{TableName, list, quoted};
 use crate::pgoutput::ReplicaIdentity;
-use crate::settings::{Settings, Skipped, SnapshotMode};
+use crate::settings::{Settings, Skipped};
 use plan::Plan;
 
 /// The server's settings and free slots.
@@ -165,7 +165,7 @@ pub(crate) fn table_problems(
         problems.push(problem);
         Plan::Keep
     });
-    let is_streamed = settings.snapshot != SnapshotMode::InitialOnly;
+    let is_streamed = settings.snapshot.streams();
     if is_streamed && inventory.publication.is_some() {
         problems.extend(check_publication(settings, inventory, is_first).err());
         problems.extend(check_column_lists(settings, inventory).err());
@@ -197,7 +197,7 @@ pub(crate) fn table_problems(
 /// Returns everything about the tables that an operator should fix, but that does not stop the task.
 pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let mut findings = unpublished::warnings(settings, inventory);
-    if settings.snapshot != SnapshotMode::InitialOnly {
+    if settings.snapshot.streams() {
         findings.extend(identity::warnings(settings, inventory));
         findings.extend(keys::problems(settings, inventory));
     }

@@ -1,11 +1,12 @@
 //! The order in which a snapshot reads a table's rows, and SQL conditions on it.
 
+use highwater_database::standard_literal;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::name::{literal, quoted};
+use crate::name::quoted;
 
 /// The text of each key column of a row, by column name.
 pub(crate) type Key = BTreeMap<String, String>;
@@ -37,7 +38,7 @@ impl KeyOrder {
     /// Returns a key as an SQL row value.
     pub(crate) fn values(&self, key: &Key) -> String {
         self.row(|column| {
-            let text = literal(key.get(&column.name).map_or("", String::as_str));
+            let text = standard_literal(key.get(&column.name).map_or("", String::as_str));
             let collation = column.collation.as_ref().map(|it| format!(" COLLATE {it}"));
             format!("{text}::{}{}", column.base_type, collation.unwrap_or_default())
         })

@@ -1,14 +1,12 @@
 //! The keys of Debezium's PostgreSQL connector that its other connectors do not have.
 
-use highwater_cdc::debezium::Options;
 use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
 use highwater_cdc::filter::NameFilter;
 use highwater_connector::{
     Config, ConfigKey, DEBEZIUM_DEFAULTS, Importance, KeyType, Problem, keys, patterns,
 };
 
-use super::is_per_table;
-use crate::snapshot::condition::check_quoting;
+use super::{DIALECT, is_per_table};
 
 /// PostgreSQL's further defaults under `debezium.defaults=true`.
 pub(crate) const DEFAULTS: &[(&str, &str)] =
@@ -116,20 +114,11 @@ pub(super) fn implemented() -> Vec<ConfigKey> {
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = common::problems(&[RESTRICTED, common::RESTRICTED].concat(), config);
     problems.extend(
-        [options(config).err(), TypeModes::read(config).err(), messages(config).err()]
+        [DIALECT.options(config).err(), TypeModes::read(config).err(), messages(config).err()]
             .into_iter()
             .flatten(),
     );
     problems
-}
-
-/// Reads the settings that all database sources share.
-pub(crate) fn options(config: &Config) -> Result<Options, Problem> {
-    let options = Options::read(config, config.text("topic.prefix"), is_per_table(config))?;
-    options.snapshot.conditions().try_for_each(check_quoting).map_err(|fault| {
-        Problem::new("snapshot.select.statement.overrides", format!("has a condition that {fault}"))
-    })?;
-    Ok(options)
 }
 
 /// Returns the filter on the prefixes of messages, or `None` if no message is delivered.

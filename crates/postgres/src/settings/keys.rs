@@ -3,7 +3,7 @@
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
 use highwater_database::postgres::SslMode;
 
-use super::{RECORD_LIMIT, debezium};
+use super::debezium;
 
 /// Returns the definition of all configuration keys.
 pub(crate) fn definition() -> ConfigDef {
@@ -37,9 +37,6 @@ fn login_keys() -> Vec<ConfigKey> {
         /// Timeout for a response during startup, or for rows during a snapshot, in milliseconds,
         /// 1000 to 86400000. After the timeout, the task retries.
         "database.answer.timeout.ms": Int { min: 1_000, max: 86_400_000 }, Some("600000"), Low;
-        /// Name of the trail topic, or the prefix of per-table topic names. Also the logical server
-        /// name in offsets and records. At most 200 letters, digits, '.', '_' and '-'.
-        "topic.prefix": String, None, High;
     }
     .into()
 }
@@ -104,9 +101,6 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// Whether the slot is synchronized to standbys, so that the connector can continue after a
         /// promotion. Needs PostgreSQL 17 or later.
         "slot.failover": Boolean, Some("false"), Medium;
-        /// Operations that are not delivered, separated by commas: c (insert), u (update), d
-        /// (delete), t (truncate), or none.
-        "skipped.operations": List, Some("none"), Low;
     }
     .into()
 }
@@ -124,22 +118,14 @@ fn snapshot_keys() -> Vec<ConfigKey> {
         "snapshot.mode": Choice(MODES), Some("initial"), High;
         /// Connections that read the chunks of a first snapshot in parallel, 1 to 64.
         "snapshot.max.threads": Int { min: 1, max: 64 }, Some("1"), Medium;
-        /// Rows in one chunk of any snapshot, 1 to 1000000. While changes flow, a chunk also ends at
-        /// 16 MB.
-        "incremental.snapshot.chunk.size": Int { min: 1, max: 1_000_000 }, Some("10000"), Low;
         /// Rows that a snapshot passes to the worker at a time, 1 to 100000.
         "snapshot.fetch.size": Int { min: 1, max: 100_000 }, Some("1024"), Low;
-        /// The response when a captured table's contents change without row events, as after a
-        /// rewrite or a dropped partition. snapshot: the table is read again. warn: the status
-        /// reports the table as stale. fail: the task stops. Empty: warn with snapshot.mode no_data
-        /// or with transforms, otherwise snapshot.
-        "table.change.handling.mode": Choice(&["", "snapshot", "warn", "fail"]), Some(""), Medium;
     }
     .into()
 }
 
 fn running_keys() -> Vec<ConfigKey> {
-    use Importance::{Low, Medium};
+    use Importance::Low;
     use KeyType::{Int, Path, String};
     keys! {
         /// Disk space in bytes for transactions that the server streams before they commit. Above
@@ -162,9 +148,6 @@ fn running_keys() -> Vec<ConfigKey> {
         /// Placeholder for an unchanged TOASTed value that the server did not send. The hw.states
         /// header lists the affected columns.
         "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
-        /// Largest record in bytes, with key and headers. A larger one stops the task, unless
-        /// errors.tolerance is all. The trail is created with this limit.
-        RECORD_LIMIT: Int { min: 1_024, max: 1 << 30 }, Some("10485760"), Medium;
     }
     .into()
 }

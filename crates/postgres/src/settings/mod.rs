@@ -8,13 +8,13 @@ pub(crate) mod url;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use highwater_cdc::debezium::Options;
-use highwater_cdc::encode::ValueModes;
 use highwater_cdc::filter::NameFilter;
 pub(crate) use highwater_cdc::settings::{
-    ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, routing, signals_topic, state_topic,
+    ChangeHandling, RECORD_LIMIT, Skipped, is_per_table, signals_topic, state_topic,
 };
-use highwater_connector::{Config, ConnectorError, ErrorKind, Problem, RecordPath, Routing};
+pub(crate) use highwater_cdc::source::SnapshotMode;
+use highwater_cdc::source::{Dialect, SourceSettings};
+use highwater_connector::{Config, ConnectorError, Problem};
 use highwater_database::postgres::Login;
 use highwater_database::postgres::{SslMode, Tls};
 use sha2::{Digest as _, Sha256};
@@ -23,9 +23,18 @@ use crate::error::code;
 use crate::name::TableName;
 use crate::schema::lineage::rule_names;
 use crate::settings::filter::Filter;
+use crate::snapshot::condition::check_quoting;
 pub use debezium::UNIMPLEMENTED_KEYS;
-pub(crate) use debezium::{DEFAULTS, TypeModes, options, problems};
+pub(crate) use debezium::{DEFAULTS, TypeModes, problems};
 pub(crate) use keys::definition;
+
+static DIALECT: Dialect = Dialect {
+    config_code: code::CONFIG,
+    connection_code: code::CONNECTION,
+    offset_code: code::OFFSET,
+    value_code: code::VALUE,
+    check_condition: check_quoting,
+};
 
 /// The values of `publication.autocreate.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,28 +50,6 @@ pub(crate) enum Autocreate {
     AllIfSafe,
 }
 
-/// The values of `snapshot.mode`, which decides when existing rows are read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SnapshotMode {
-    /// At the first start.
-    Initial,
-    /// Once, without streaming afterwards.
-    InitialOnly,
-    /// At the first start, and when the slot cannot be resumed.
-    WhenNeeded,
-    /// At every start.
-    Always,
-    /// Only on request.
-    NoData,
-}
-
-impl SnapshotMode {
-    /// Returns true if a table is read when it becomes captured.
-    pub(crate) fn reads_data(self) -> bool {
-        self != Self::NoData
-    }
-}
-
 /// The policy for a slot that exists without a stored offset (rule P3).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Adopt {
@@ -74,22 +61,13 @@ pub(crate) enum Adopt {
     Resnapshot,
 }
 
-/// A validated configuration.
+/// A validated configuration. It dereferences to the settings that all database sources share.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) login: Login,
-    /// `topic.prefix`: the trail's name, or the prefix of per-table topic names.
-    pub(crate) prefix: String,
-    /// Whether records go to a trail or to per-table topics.
-    pub(crate) routing: Routing,
-    /// Whether a tombstone follows a DELETE.
-    pub(crate) tombstones: bool,
-    /// Debezium's value modes, if the configuration sets them (rule R6).
-    pub(crate) modes: Option<ValueModes>,
+    pub(crate) source: SourceSettings,
     /// Debezium's formats for arrays and other types. Set under `debezium.defaults`.
     pub(crate) types: Option<TypeModes>,
-    /// The settings that all database sources share.
-    pub(crate) options: Options,
     /// The statement that runs at each heartbeat.
     pub(crate) heartbeat_query: Option<String>,
     /// The prefixes of the logical decoding messages that are delivered, if any are.
@@ -103,17 +81,12 @@ pub(crate) struct Settings {
     pub(crate) via_root: bool,
     /// The filter that selects the captured tables.
     pub(crate) filter: Filter,
-    pub(crate) snapshot: SnapshotMode,
     /// The maximum number of rows in one poll of a snapshot.
     pub(crate) fetch_size: usize,
     /// Connections that read a first snapshot.
     pub(crate) snapshot_threads: usize,
-    /// Rows in one chunk.
-    pub(crate) chunk_rows: usize,
-    pub(crate) change_handling: ChangeHandling,
-    /// Whether consumers apply renames and removed partitions from `ddl` records.
-    pub(crate) follows_ids: bool,
-    pub(crate) skipped: Skipped,
+    /// The response when a table changes without row events.
+    pub(crate) on_table_change: ChangeHandling,
     /// Whether the slot is synchronized to standbys.
     pub(crate) failover: bool,
     /// The limit on spilled transactions, bytes.
@@ -122,8 +95,6 @@ pub(crate) struct Settings {
     /// A hash of the settings that determine which events a transaction has; see [`fingerprint`].
     pub(crate) fingerprint: String,
     pub(crate) adopt: Adopt,
-    /// The placeholder for a value that the server did not send.
-    pub(crate) placeholder: String,
     /// Time between two status updates.
     pub(crate) status_interval: Duration,
     /// Time between two periodic checks of the server.
@@ -132,8 +103,14 @@ pub(crate) struct Settings {
     pub(crate) wal_warn: u64,
     /// The timeout for creating the slot.
     pub(crate) slot_timeout: Duration,
-    /// The size limit of a record's key and value together, in bytes.
-    pub(crate) record_limit: usize,
+}
+
+impl std::ops::Deref for Settings {
+    type Target = SourceSettings;
+
+    fn deref(&self) -> &SourceSettings {
+        &self.source
+    }
 }
 
 impl Settings {
@@ -144,24 +121,14 @@ impl Settings {
     pub(crate) fn new(config: &Config) -> Result<Self, ConnectorError> {
         check(config)?;
         let text = |name: &str| config.text(name).to_owned();
-        let snapshot = match config.text("snapshot.mode") {
-            "initial" => SnapshotMode::Initial,
-            "initial_only" => SnapshotMode::InitialOnly,
-            "when_needed" => SnapshotMode::WhenNeeded,
-            "always" => SnapshotMode::Always,
-            _ => SnapshotMode::NoData,
-        };
-        let of_key = |problem: Problem| wrong(format!("{} {}", problem.key, problem.message));
-        let options = options(config).map_err(of_key)?;
+        let of_key = |problem: Problem| DIALECT.wrong_key(&problem);
+        let source =
+            SourceSettings::new(config, DIALECT.options(config).map_err(of_key)?, &DIALECT)?;
         Ok(Self {
             types: TypeModes::read(config).map_err(of_key)?,
             heartbeat_query: config.given("heartbeat.action.query").map(str::to_owned),
             messages: debezium::messages(config).map_err(of_key)?,
             login: login(config),
-            prefix: text("topic.prefix"),
-            routing: routing(config),
-            modes: ValueModes::read(config, is_per_table(config)).map_err(wrong)?,
-            tombstones: config.text("tombstones.on.delete") != "false",
             slot: text("slot.name"),
             publication: text("publication.name"),
             autocreate: match config.text("publication.autocreate.mode") {
@@ -171,22 +138,9 @@ impl Settings {
                 _ => Autocreate::Filtered,
             },
             via_root: config.flag("publish.via.partition.root"),
-            filter: filter(config)?.with(&options),
-            snapshot,
+            filter: filter(config)?.with(&source.options),
             snapshot_threads: size(config, "snapshot.max.threads"),
-            chunk_rows: size(config, "incremental.snapshot.chunk.size"),
-            change_handling: match config.text("table.change.handling.mode") {
-                "fail" => ChangeHandling::Fail,
-                "snapshot" => ChangeHandling::Snapshot,
-                // Transforms may turn rows into events, which a second snapshot would send again.
-                "" if snapshot.reads_data() && options.path != RecordPath::Transformed => {
-                    ChangeHandling::Snapshot
-                }
-                _ => ChangeHandling::Warn,
-            },
-            follows_ids: config.text(highwater_cdc::schema::FOLLOW_IDS_KEY) == "true"
-                && !is_per_table(config),
-            skipped: Skipped::of(config),
+            on_table_change: source.handling(ChangeHandling::Warn),
             failover: config.flag("slot.failover"),
             spill_limit: config.int("transaction.spill.max.bytes").unsigned_abs(),
             spill_dir: match config.text("transaction.spill.dir") {
@@ -200,13 +154,11 @@ impl Settings {
                 "resnapshot" => Adopt::Resnapshot,
                 _ => Adopt::No,
             },
-            placeholder: text("unavailable.value.placeholder"),
             status_interval: config.millis("status.update.interval.ms"),
             watch_interval: config.millis("slot.watch.interval.ms"),
             wal_warn: config.int("slot.wal.warn.bytes").unsigned_abs(),
             slot_timeout: config.millis("slot.create.timeout.ms"),
-            record_limit: size(config, RECORD_LIMIT),
-            options,
+            source,
         })
     }
 
@@ -236,11 +188,6 @@ impl Settings {
         self.is_signal_table(name)
             .then_some("false")
             .or(self.options.snapshot.condition_of_any(&names))
-    }
-
-    /// Returns true if each table has its own topic.
-    pub(crate) const fn is_per_table(&self) -> bool {
-        matches!(self.routing, Routing::Tables(_))
     }
 }
 
@@ -332,7 +279,6 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
             return Err(wrong(format!("{} and {} cannot both be set", lists[0], lists[1])));
         }
     }
-    highwater_cdc::settings::check(config).map_err(wrong)?;
     let slot = config.text("slot.name");
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if slot.is_empty() || slot.len() > 63 || !slot.bytes().all(fits) {
@@ -347,12 +293,7 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
 }
 
 fn wrong(what: String) -> ConnectorError {
-    ConnectorError::stop(
-        code::CONFIG,
-        ErrorKind::Configuration,
-        what,
-        "fix the configuration and restart the connector",
-    )
+    DIALECT.wrong_config(what)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::source::{TableRead, after_last_row, before_first_row};
 use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -28,10 +29,14 @@ use crate::schema::key_order::Key;
 use crate::schema::table_schema::Table;
 use crate::settings::Settings;
 use crate::tracking::Tracker;
-use crate::tracking::state::{Job, Snapshots, TableState};
+use crate::tracking::job::Job;
+use crate::tracking::state::{Snapshots, TableState};
 
 /// The minimum time between two progress lines in the log.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
+
+/// A first snapshot has nothing to remove, whether or not its table has a key.
+const FIRST_READ: TableRead = TableRead { is_partial: false, is_repeat: false, has_key: true };
 
 /// An exported snapshot. It lasts until the session that exported it runs another command.
 pub(crate) struct Exported {
@@ -100,7 +105,7 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
         let Some(table) = table else {
             // The table was dropped, replaced or renamed. The first comparison decides what follows.
             tracker.change_snapshots(&name, |it| it.first = None);
-            tracker.queue_job(&name, Job::default());
+            tracker.jobs.queue(&name, Job::default());
             continue;
         };
         let mut after =
@@ -273,15 +278,16 @@ impl FirstReader {
             delivery
                 .tracker
                 .change_snapshots(name, |it| it.first.iter_mut().for_each(|it| it.ranges.clear()));
-            delivery.begin(&table, &self.stamp, items)?;
+            let cleanup = before_first_row(&delivery.output.settings, FIRST_READ);
+            delivery.clean_up(&table, cleanup, &self.stamp, items)?;
         }
         if !std::mem::replace(&mut self.has_begun, true) {
-            delivery.notify(None, "STARTED", &[]);
+            delivery.tracker.jobs.notify(None, "STARTED", &[]);
         }
         let data =
             [("data_collections", &*self.names), ("current_collection_in_progress", &name.plain())];
         if !delivery.output.settings.is_signal_table(name) {
-            delivery.notify(None, "IN_PROGRESS", &data);
+            delivery.tracker.jobs.notify(None, "IN_PROGRESS", &data);
         }
         delivery.flush_notifications(items);
         self.current = Some(Current {
@@ -304,12 +310,13 @@ impl FirstReader {
         let Some(mut current) = self.current.take() else { return Ok(()) };
         let is_last = through.is_none();
         if is_last {
-            delivery.end(&current.table, &self.stamp, items)?;
-            delivery.delivered.clear();
+            let cleanup = after_last_row(&delivery.output.settings, FIRST_READ);
+            delivery.clean_up(&current.table, cleanup, &self.stamp, items)?;
+            delivery.output.shared.delivered.clear();
             self.waiting.pop_front();
-            let (name, rows) = (current.table.name.plain(), current.rows.to_string());
+            let (name, rows) = (current.table.name.plain(), current.rows);
             if !delivery.output.settings.is_signal_table(&current.table.name) {
-                delivery.notify_scanned(None, (&name, &self.names), &rows, "SUCCEEDED");
+                delivery.tracker.jobs.notify_scanned(None, &name, &self.names, rows, "SUCCEEDED");
             }
         }
         let index = delivery.index;
@@ -318,7 +325,7 @@ impl FirstReader {
         delivery.tracker.change_snapshots(&current.table.name, reach);
         if self.is_finished() {
             finish(&mut delivery.tracker);
-            delivery.notify(None, "COMPLETED", &[]);
+            delivery.tracker.jobs.notify(None, "COMPLETED", &[]);
         }
         delivery.flush(items);
         current.chunk = None;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use highwater_cdc::task::reread::{Removal, TableRead, repeated_rows};
+use highwater_cdc::SnapshotMark;
+use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
 use highwater_cdc::task::vanished::{Search, Vanished};
-use highwater_cdc::{Op, SnapshotMark};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ use crate::output::row::Image;
 use crate::schema::table_schema::Table;
 use crate::settings::Settings;
 use crate::tracking::Tracker;
-use crate::tracking::state::{Ending, Job, Scope};
+use crate::tracking::job::{Job, Scope, restart};
 
 /// The pause before a chunk is read again because of a transaction that it could not see.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -96,8 +96,9 @@ pub(crate) struct Incremental {
 
 fn identity(job: &Job) -> Job {
     let mut identity = job.clone();
-    identity.restart();
-    Job { begun: job.begun, ..identity }
+    restart(&mut identity);
+    identity.cursor.begun = job.cursor.begun;
+    identity
 }
 
 /// Returns the configured condition on a job's rows. A request overrides it.
@@ -105,20 +106,16 @@ fn condition<'a>(tracker: &'a Tracker, name: &TableName, job: &Job) -> Option<&'
     tracker.snapshot_condition(name).filter(|_| job.request.is_none())
 }
 
-/// Returns the records with which a job removes the rows that the table no longer has.
-fn removal(delivery: &Delivery, name: &TableName, job: &Job) -> Removal {
-    let settings = &delivery.output.settings;
-    let is_per_table = settings.is_per_table();
-    let read = TableRead {
-        is_per_table,
-        skipped: settings.skipped,
-        path: settings.options.path,
-        is_partial: !job.scope.replaces()
+/// Returns the facts that decide how a job removes the rows that its table no longer has.
+fn table_read(delivery: &Delivery, name: &TableName, job: &Job, has_key: bool) -> TableRead {
+    let is_per_table = delivery.output.is_per_table();
+    TableRead {
+        is_partial: !job.replaces()
             || is_per_table && condition(&delivery.tracker, name, job).is_some(),
         // Release 0.2.0 did not store the flag, and always wrote the first mark.
-        is_repeat: is_per_table || job.is_repeat.unwrap_or(job.begun.is_none()),
-    };
-    read.removal()
+        is_repeat: is_per_table || job.cursor.is_repeat.unwrap_or(job.cursor.begun.is_none()),
+        has_key,
+    }
 }
 
 impl Incremental {
@@ -177,7 +174,7 @@ impl Incremental {
         let current = self
             .active
             .take()
-            .filter(|it| tracker.job(&it.name).map(identity).as_ref() == Some(&it.identity));
+            .filter(|it| tracker.jobs.job(&it.name).map(identity).as_ref() == Some(&it.identity));
         let Some(mut active) = (match current {
             Some(active) => Some(active),
             None => self.activate(turn).await?,
@@ -202,7 +199,7 @@ impl Incremental {
             }
             Step::Sweep(table, began) => {
                 let (sender, keys) = mpsc::channel(4);
-                let topics = &turn.delivery.output.topics;
+                let topics = &turn.delivery.output.shared.topics;
                 let search = Search::new(&table.schema, topics, (began.0.sortable(), began.1));
                 let work = Background::spawn(search.run(Arc::clone(turn.store), sender));
                 Step::Deleting(table, keys, work)
@@ -210,7 +207,7 @@ impl Incremental {
             Step::Deleting(table, keys, work) => delete(&active, table, (keys, work), turn)?,
         };
         // An ended job must not be mistaken for an equal one that follows it.
-        let job = turn.delivery.tracker.job(&active.name);
+        let job = turn.delivery.tracker.jobs.job(&active.name);
         self.active = Some(active).filter(|it| job.map(identity).as_ref() == Some(&it.identity));
         Ok(())
     }
@@ -218,28 +215,29 @@ impl Incremental {
     /// Chooses the job that has begun, or else the first.
     async fn activate(&self, turn: &mut StepContext<'_>) -> Result<Option<Active>, ConnectorError> {
         let delivery = &mut *turn.delivery;
-        let next = delivery.tracker.jobs().min_by_key(|(_, job)| job.begun.is_none());
+        let next = delivery.tracker.jobs.waiting().next();
         let Some((name, mut job)) = next.map(|(name, job)| (name.clone(), job.clone())) else {
             return Ok(None);
         };
-        delivery.delivered.clear();
-        match job.begun.filter(|_| delivery.output.is_per_table()) {
+        delivery.output.shared.delivered.clear();
+        match job.cursor.begun.filter(|_| delivery.output.is_per_table()) {
             // The search for vanished keys distinguishes them from delivered keys by generation and
             // position.
             Some((_, generation))
-                if generation != delivery.output.generation() && job.scope != Scope::Repair =>
+                if generation != delivery.output.generation()
+                    && job.cursor.scope != Scope::Repair =>
             {
-                job.restart();
-                delivery.tracker.change_job(&name, Job::restart);
+                restart(&mut job);
+                delivery.tracker.jobs.change_job(&name, restart);
                 delivery.flush(turn.items);
             }
-            Some(_) if !job.is_read => {
-                let topic = delivery.output.topic(&name)?;
+            Some(_) if !job.cursor.is_read => {
+                let topic = delivery.output.shared.topic(&name)?;
                 recovery::load_delivered(
                     delivery,
                     turn.store.as_ref(),
                     &topic,
-                    (job.index, self.started),
+                    (job.cursor.index, self.started),
                 )
                 .await?;
             }
@@ -267,19 +265,21 @@ impl Incremental {
         turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let tracker = &turn.delivery.tracker;
-        let job = tracker.job(&active.name).cloned().unwrap_or_default();
+        let job = tracker.jobs.job(&active.name).cloned().unwrap_or_default();
         let output = tracker
             .tables()
             .find(|(_, it)| it.name == active.name && it.is_output() && it.first_seen.is_none());
-        let source = match job.scope {
+        let source = match job.cursor.scope {
             // A row to repair may have moved to any partition.
-            Scope::Partition(oid) if !job.is_read => tracker.table(oid).map(|state| (oid, state)),
+            Scope::Partition(oid) if !job.cursor.is_read => {
+                tracker.table(oid).map(|state| (oid, state))
+            }
             Scope::Empty => None,
             _ => output,
         };
-        let is_read = job.is_read && job.repair.is_empty();
+        let is_read = job.cursor.is_read && job.cursor.repair.is_empty();
         let Some((output, source)) = output.zip(source).filter(|_| !is_read) else {
-            return match job.scope {
+            return match job.cursor.scope {
                 // The next survey finds a table that is new, or cancels the job of one that is gone.
                 Scope::Whole | Scope::Where(_)
                     if !is_read && active.started.elapsed() < TABLE_WAIT =>
@@ -288,7 +288,7 @@ impl Incremental {
                 }
                 Scope::Whole | Scope::Where(_) if !is_read => {
                     let failure = format!("{} is not captured", active.name);
-                    turn.delivery.end_job(&active.name, Ending::Failed, Some(failure));
+                    turn.delivery.tracker.end_job(&active.name, Ending::Failed, Some(failure));
                     turn.delivery.checkpoint(turn.items);
                     Ok(Step::Pausing(Instant::now()))
                 }
@@ -298,17 +298,17 @@ impl Incremental {
         let query = Query {
             output: super::target(tracker, output.0, output.1),
             source: super::target(tracker, source.0, source.1),
-            condition: match &job.scope {
+            condition: match &job.cursor.scope {
                 Scope::Where(condition) => Some(condition.clone()),
                 _ => condition(tracker, &active.name, &job)
-                    .filter(|_| !job.is_read)
+                    .filter(|_| !job.cursor.is_read)
                     .map(str::to_owned),
             },
             rows: match () {
                 () if active.is_unordered => Rows::All,
-                () if job.is_read => Rows::Keys(job.repair),
-                () if job.begun.is_none() => Rows::Probe,
-                () => Rows::After(job.after, active.chunk_rows),
+                () if job.cursor.is_read => Rows::Keys(job.cursor.repair),
+                () if job.cursor.begun.is_none() => Rows::Probe,
+                () => Rows::After(job.cursor.after, active.chunk_rows),
             },
             lists_writers: !active.is_verified,
             previous: active.previous.clone(),
@@ -343,60 +343,33 @@ impl Incremental {
             active.is_unordered = true;
             return Ok(Step::Pausing(Instant::now()));
         }
-        let mark = if active.identity.scope.replaces() && active.identity.request.is_none() {
+        let mark = if active.identity.replaces() && active.identity.request.is_none() {
             SnapshotMark::True
         } else {
             SnapshotMark::Incremental
         };
         let stamp = Stamp::new(turn.passed, chunk.point.time_us, mark);
-        if active.identity.is_repeat.is_none() && active.identity.begun.is_none() {
-            let is_repeat = Some(turn.delivery.output.history.knows(&active.name.to_string()));
-            turn.delivery.tracker.change_job(&active.name, |job| job.is_repeat = is_repeat);
-            active.identity.is_repeat = is_repeat;
+        if active.identity.cursor.is_repeat.is_none() && active.identity.cursor.begun.is_none() {
+            let is_repeat =
+                Some(turn.delivery.output.shared.history.knows(&active.name.to_string()));
+            turn.delivery
+                .tracker
+                .jobs
+                .change_job(&active.name, |job| job.cursor.is_repeat = is_repeat);
+            active.identity.cursor.is_repeat = is_repeat;
         }
-        let replaces = active.identity.scope.replaces() && active.identity.begun.is_none();
+        let replaces = active.identity.replaces() && active.identity.cursor.begun.is_none();
         let table = describe(&chunk, &stamp, replaces, turn)?;
         match chunk.query.rows {
             Rows::Probe => begin(active, &table, &stamp, turn)?,
             Rows::All => {
                 begin(active, &table, &stamp, turn)?;
-                return Ok(self.start_copy(active, *chunk, (table, stamp), turn));
+                return Ok(start_copy(active, *chunk, (table, stamp), turn));
             }
             _ => deliver(active, *chunk, &table, &stamp, turn)?,
         }
         turn.delivery.checkpoint(turn.items);
         Ok(Step::Pausing(Instant::now()))
-    }
-
-    fn start_copy(
-        &self,
-        active: &mut Active,
-        chunk: Chunk,
-        version: (Table, Stamp),
-        turn: &mut StepContext<'_>,
-    ) -> Step {
-        let is_archive = self.settings.skipped.delete;
-        if active.identity.scope.replaces() && self.settings.is_per_table() && !is_archive {
-            self.truncate_keyless(&version.0, &version.1, turn);
-        }
-        active.copied = 0;
-        turn.delivery.checkpoint(turn.items);
-        let (sender, rows) = mpsc::channel(4);
-        let work = Background::spawn(async move {
-            let Chunk { query, layout, catalog: Some(catalog), .. } = chunk else { return };
-            let copied =
-                readers::copy(&catalog, &query.source, &layout, &query.condition(), &sender).await;
-            let _ = sender.send(copied.map(|()| None)).await;
-        });
-        Step::Copying(Box::new(version), rows, work)
-    }
-
-    /// Writes a `TRUNCATE` record for a table without a key, whose rows cannot get tombstones.
-    fn truncate_keyless(&self, table: &Table, stamp: &Stamp, turn: &mut StepContext<'_>) {
-        if table.schema.key_columns().next().is_none() && !self.settings.skipped.truncate {
-            // A record without a row always encodes.
-            let _ = turn.delivery.emit(table, Ok(Op::Truncate), stamp, turn.items);
-        }
     }
 
     fn copy(
@@ -420,9 +393,9 @@ impl Incremental {
             }
             Ok(Ok(None)) => {
                 let copied = std::mem::take(&mut active.copied);
-                turn.delivery.tracker.change_job(&active.name, |job| {
-                    (job.is_read, job.rows) = (true, copied);
-                    job.repair.clear();
+                turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+                    (job.cursor.is_read, job.rows) = (true, copied);
+                    job.cursor.repair.clear();
                 });
                 turn.delivery.checkpoint(turn.items);
                 active.is_unordered = false;
@@ -442,35 +415,35 @@ impl Incremental {
         let delivery = &mut *turn.delivery;
         let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
         let description = delivery.newest(&active.name);
-        let removal = removal(delivery, &active.name, job);
-        let is_keyless =
-            description.as_ref().is_some_and(|table| table.key_columns().next().is_none());
-        if is_keyless && job.is_read && job.is_repeat == Some(true) && self.settings.skipped.delete
-        {
-            let warning = repeated_rows(&active.name);
-            tracing::warn!("{warning}");
-            delivery.repeats.insert(warning);
+        let has_key =
+            description.as_ref().is_some_and(|table| table.key_columns().next().is_some());
+        let read = table_read(delivery, &active.name, job, has_key);
+        let is_repeat = job.cursor.is_read && job.cursor.is_repeat == Some(true);
+        if (TableRead { is_repeat, ..read }).repeats_rows(&self.settings) {
+            delivery.warnings.raise_repeated_rows(&active.name);
         }
-        let Some(description) = description.filter(|_| removal != Removal::Nothing) else {
+        let cleanup = after_last_row(&self.settings, read);
+        let Some(description) = description.filter(|_| cleanup != Cleanup::Nothing) else {
             return Ok(complete(active, turn));
         };
-        // No row is written, so the key only has to tell whether the table has one.
-        let has_key = description.key_columns().next().is_some();
         let table = delivery.output.bare_table(&description)?;
-        if !job.is_read {
-            delivery.begin(&table, &stamp, turn.items)?;
+        if !job.cursor.is_read {
+            delivery.clean_up(
+                &table,
+                before_first_row(&self.settings, read),
+                &stamp,
+                turn.items,
+            )?;
         }
-        delivery.end(&table, &stamp, turn.items)?;
-        if removal == Removal::Marks {
+        delivery.clean_up(&table, cleanup, &stamp, turn.items)?;
+        if cleanup != Cleanup::Tombstones {
             return Ok(complete(active, turn));
         }
         let began = job
+            .cursor
             .begun
-            .filter(|_| job.is_read)
+            .filter(|_| job.cursor.is_read)
             .unwrap_or((turn.passed, delivery.output.generation()));
-        if !job.is_read && !has_key {
-            self.truncate_keyless(&table, &stamp, turn);
-        }
         // The search must not start before the log has everything that was written so far.
         turn.delivery.checkpoint(turn.items);
         Ok(Step::Sweep(Box::new(table), began))
@@ -485,7 +458,7 @@ impl Incremental {
                 .is_paused
                 .then(|| "a signal has paused snapshots".to_owned());
         };
-        let rows = grouped(delivery.tracker.job(&active.name)?.rows + active.copied);
+        let rows = grouped(delivery.tracker.jobs.job(&active.name)?.rows + active.copied);
         let state = match (&active.obstacle, &active.step) {
             (_, Step::Deleting(..)) => ", changes wait while tombstones are written".to_owned(),
             (_, Step::Copying(..)) => {
@@ -500,13 +473,33 @@ impl Incremental {
     /// Returns the progress as machine-readable facts.
     pub(crate) fn facts(&self, delivery: &Delivery) -> Vec<Fact> {
         let Some(active) = &self.active else { return Vec::new() };
-        let rows = delivery.tracker.job(&active.name).map_or(0, |job| job.rows) + active.copied;
+        let rows =
+            delivery.tracker.jobs.job(&active.name).map_or(0, |job| job.rows) + active.copied;
         vec![
             ("snapshot_table", active.name.to_string()),
             ("snapshot_rows", rows.to_string()),
-            ("snapshot_tables", delivery.tracker.jobs().count().to_string()),
+            ("snapshot_tables", delivery.tracker.jobs.waiting_count().to_string()),
         ]
     }
+}
+
+/// Starts to copy all rows of a table in the chunk's open transaction.
+fn start_copy(
+    active: &mut Active,
+    chunk: Chunk,
+    version: (Table, Stamp),
+    turn: &mut StepContext<'_>,
+) -> Step {
+    active.copied = 0;
+    turn.delivery.checkpoint(turn.items);
+    let (sender, rows) = mpsc::channel(4);
+    let work = Background::spawn(async move {
+        let Chunk { query, layout, catalog: Some(catalog), .. } = chunk else { return };
+        let copied =
+            readers::copy(&catalog, &query.source, &layout, &query.condition(), &sender).await;
+        let _ = sender.send(copied.map(|()| None)).await;
+    });
+    Step::Copying(Box::new(version), rows, work)
 }
 
 /// Returns the reason that a chunk must be read again.
@@ -515,7 +508,7 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
         active.is_verified = false;
         return Some("reading a chunk again after a large transaction".to_owned());
     }
-    if active.identity.reason.is_some() && active.identity.begun.is_none() {
+    if active.identity.reason.is_some() && active.identity.cursor.begun.is_none() {
         let blockers = active.blockers.get_or_insert_with(|| chunk.writers.clone());
         blockers.retain(|xid| chunk.writers.contains(xid));
         if let Some(xid) = blockers.first() {
@@ -541,7 +534,7 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
 /// Returns the reason to read a chunk again if the stream has delivered a newer shape of its table.
 fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
     let (oid, visibility) = (chunk.query.output.oid, &chunk.point.visibility);
-    let newest = delivery.output.history.by_id(&delivery.tracker.table_id(oid))?;
+    let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
     // A table's first description does not differ from an earlier one.
     let is_altered = newest.identity.revision > 1
         || newest.columns.iter().map(|it| &it.name).ne(chunk
@@ -576,15 +569,19 @@ fn begin(
     stamp: &Stamp,
     turn: &mut StepContext<'_>,
 ) -> Result<(), ConnectorError> {
-    if removal(turn.delivery, &active.name, &active.identity) == Removal::Marks {
-        turn.delivery.begin(table, stamp, turn.items)?;
-    }
+    let has_key = table.schema.key_columns().next().is_some();
+    let read = table_read(turn.delivery, &active.name, &active.identity, has_key);
+    let cleanup = before_first_row(&turn.delivery.output.settings, read);
+    turn.delivery.clean_up(table, cleanup, stamp, turn.items)?;
     let (begun, index) =
         (Some((turn.passed, turn.delivery.output.generation())), turn.delivery.index);
-    turn.delivery.tracker.change_job(&active.name, |job| (job.begun, job.index) = (begun, index));
+    turn.delivery
+        .tracker
+        .jobs
+        .change_job(&active.name, |job| (job.cursor.begun, job.cursor.index) = (begun, index));
     // The mark makes consumers discard the earlier changes, so the next chunk must see all of them.
     turn.changes.follow(Some(&active.name));
-    (active.identity.begun, active.is_verified) = (begun, false);
+    (active.identity.cursor.begun, active.is_verified) = (begun, false);
     Ok(())
 }
 
@@ -605,20 +602,19 @@ fn deliver(
     let rows = chunk.rows.iter().flatten();
     rows.clone().try_for_each(|row| turn.delivery.row(table, Ok(row), stamp, turn.items))?;
     let (count, index) = (rows.count() as u64, turn.delivery.index);
-    if let Some(request) = active.identity.request.as_deref().filter(|_| count > 0) {
-        let (all, name) = (turn.delivery.requested(Some(request)), active.name.plain());
-        let data = [("data_collections", &*all), ("current_collection_in_progress", &name)];
-        turn.delivery.notify(Some(request), "IN_PROGRESS", &data);
+    if count > 0 {
+        turn.delivery.tracker.jobs.notify_progress(&active.name);
     }
-    turn.delivery.tracker.change_job(&active.name, |job| {
-        (job.rows, job.index) = (job.rows + count, index);
+    turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+        (job.rows, job.cursor.index) = (job.rows + count, index);
         match (&chunk.query.rows, chunk.end) {
             // A row that arrived after the query is not repaired yet.
-            (Rows::Keys(keys), _) => {
-                job.repair.retain(|key| !keys.contains(key) || turn.changes.moved_to(table, key))
-            }
-            (_, End::Key(key)) => job.after = Some(key),
-            _ => (job.after, job.is_read) = (None, true),
+            (Rows::Keys(keys), _) => job
+                .cursor
+                .repair
+                .retain(|key| !keys.contains(key) || turn.changes.moved_to(table, key)),
+            (_, End::Key(key)) => job.cursor.after = Some(key),
+            _ => (job.cursor.after, job.cursor.is_read) = (None, true),
         }
     });
     Ok(())
@@ -645,8 +641,7 @@ fn delete(
 }
 
 fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
-    tracing::info!("the snapshot of {} is complete", active.name);
-    turn.delivery.end_job(&active.name, Ending::Completed, None);
+    turn.delivery.tracker.end_job(&active.name, Ending::Completed, None);
     turn.delivery.checkpoint(turn.items);
     Step::Pausing(Instant::now())
 }
@@ -660,10 +655,13 @@ fn fail(
 ) -> Result<Step, ConnectorError> {
     if error.retry == Retry::Backoff {
         if error.code == code::KEY {
-            turn.delivery.tracker.change_job(&active.name, |job| {
-                job.restart();
-                job.scope =
-                    if job.scope == Scope::Repair { Scope::Whole } else { job.scope.clone() };
+            turn.delivery.tracker.jobs.change_job(&active.name, |job| {
+                restart(job);
+                job.cursor.scope = if job.cursor.scope == Scope::Repair {
+                    Scope::Whole
+                } else {
+                    job.cursor.scope.clone()
+                };
             });
             turn.delivery.checkpoint(turn.items);
         }
@@ -679,11 +677,11 @@ fn fail(
         (active.obstacle, active.previous) = (obstacle, None);
         return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
     }
-    if active.identity.reason.is_some() || active.identity.request.is_none() {
+    if !active.identity.is_optional() {
         return Err(error);
     }
     tracing::warn!(code = error.code, "the snapshot of {} failed: {}", active.name, error.what);
-    turn.delivery.end_job(
+    turn.delivery.tracker.end_job(
         &active.name,
         Ending::Failed,
         Some(format!("{}: {}", error.code, error.what)),

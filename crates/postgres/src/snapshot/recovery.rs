@@ -7,6 +7,7 @@
 use std::ops::ControlFlow;
 
 use highwater_cdc::decode::Image;
+use highwater_cdc::source::Ending;
 use highwater_connector::{ConnectorError, Hw, LoggedRecord, TaskStore};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -16,7 +17,6 @@ use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::output::delivery::Delivery;
 use crate::schema::key_order::Key;
-use crate::tracking::state::Ending;
 
 /// The most keys that are collected. Rows beyond them are delivered again.
 const DELIVERED_KEYS: usize = 1_000_000;
@@ -80,7 +80,7 @@ pub(crate) async fn catch_up_with_trail(
 ) -> Result<(), ConnectorError> {
     let tracker = &delivery.tracker;
     let (point, has_job) =
-        (tracker.header().point, tracker.jobs().any(|(_, job)| job.begun.is_some()));
+        (tracker.header().point, tracker.jobs.waiting().any(|(_, job)| job.cursor.begun.is_some()));
     let mut newest = None;
     let mut take = |record| {
         newest = Some(record);
@@ -136,15 +136,16 @@ fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
 fn continue_job(delivery: &mut Delivery, last: LastRecord, stored_index: u64) {
     let (tracker, index) = (&mut delivery.tracker, delivery.index);
     // Only the records of one step follow the stored offset, so they are the begun job's.
-    if tracker.job(&last.table).is_none_or(|job| job.begun.is_none()) {
+    if tracker.jobs.job(&last.table).is_none_or(|job| job.cursor.begun.is_none()) {
         return;
     }
     if last.op == "snapshot_end" {
         return tracker.end_job(&last.table, Ending::Completed, None);
     }
-    tracker.change_job(&last.table, |job| {
-        if !job.is_read && last.key.is_some() {
-            (job.after, job.index, job.rows) = (last.key, index, job.rows + (index - stored_index));
+    tracker.jobs.change_job(&last.table, |job| {
+        if !job.cursor.is_read && last.key.is_some() {
+            (job.cursor.after, job.cursor.index) = (last.key, index);
+            job.rows += index - stored_index;
         }
     });
 }
@@ -160,11 +161,12 @@ pub(super) async fn load_delivered(
     topic: &str,
     (from, started): (u64, Lsn),
 ) -> Result<(), ConnectorError> {
-    let Delivery { output, delivered, index, .. } = delivery;
+    let Delivery { output, index, .. } = delivery;
     let (generation, started) = (output.generation(), started.sortable());
-    delivered.clear();
     // Otherwise the rows after the stored offset are delivered again, unless they were in a transaction.
     let has_row_keys = output.settings.options.has_row_keys();
+    let delivered = &mut output.shared.delivered;
+    delivered.clear();
     let mut take = |record: LoggedRecord| {
         if record.hw.as_ref().is_some_and(|hw| hw.lane.is_some() && hw.position >= started) {
             return ControlFlow::Continue(());

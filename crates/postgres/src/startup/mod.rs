@@ -33,7 +33,7 @@ use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
 use crate::snapshot::recovery;
 use crate::tracking::Tracker;
-use crate::tracking::state::Job;
+use crate::tracking::job::Job;
 pub(crate) use connections::Connections;
 use slot::{Export, Purpose};
 pub(crate) use slot::{drop_slot, released};
@@ -108,11 +108,11 @@ pub(crate) async fn open(
     let plan = preflight::check(settings, &inventory, is_first)?;
     let mut output =
         Output::new(settings, &starter.connections.server.database, start.generation, start.tables);
-    output.is_tolerant = store.tolerates_errors();
+    output.shared.is_tolerant = store.tolerates_errors();
     if is_first {
         plan.applied(settings, &inventory)
             .outputs()
-            .try_for_each(|it| output.topic(&it.name).map(drop))?;
+            .try_for_each(|it| output.shared.topic(&it.name).map(drop))?;
         survey::publish(settings, &starter.connections.catalog, &plan, &inventory).await?;
     }
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
@@ -255,7 +255,9 @@ impl Starter<'_> {
         if !tracker.has_baseline() {
             if tracker.offset.state == State::Streaming {
                 let empty = survey::empty_tables(catalog, inventory, &tracker.files()).await?;
-                tracker.migrate(inventory, &empty, |name| output.history.knows(&name.to_string()));
+                tracker.migrate(inventory, &empty, |name| {
+                    output.shared.history.knows(&name.to_string())
+                });
             }
             return Ok(HashSet::new());
         }
@@ -269,15 +271,15 @@ impl Starter<'_> {
             (*inventory, _) = survey::widen(settings, catalog, found, &tracker.files()).await?;
         }
         if settings.snapshot == SnapshotMode::Always && tracker.offset.state == State::Streaming {
-            let is_queued = |name| tracker.job(name).is_some_and(|job| job.scope.replaces());
+            let is_queued = |name| tracker.jobs.job(name).is_some_and(Job::replaces);
             let names: Vec<_> =
                 inventory.outputs().map(|it| &it.name).filter(|it| !is_queued(it)).collect();
-            names.into_iter().for_each(|name| tracker.queue_job(name, Job::default()));
+            names.into_iter().for_each(|name| tracker.jobs.queue(name, Job::default()));
         }
         // Snapshot rows must not interrupt a transaction that is delivered in part.
         let can_join = settings.snapshot.reads_data() && tracker.offset.partial.is_none();
         let mut joining = tracker.joining(inventory, &published);
-        joining.retain(|name| can_join && !needs_job(settings, &output.history, name));
+        joining.retain(|name| can_join && !needs_job(settings, &output.shared.history, name));
         Ok(joining)
     }
 
@@ -311,8 +313,10 @@ impl Starter<'_> {
             preflight::lineage::check(settings, &inventory)?;
             let empty = survey::empty_tables(&catalog, &inventory, &tracker.files()).await?;
             if !tracker.has_baseline() {
-                tracker.migrate(&inventory, &empty, |name| output.history.knows(&name.to_string()));
-                sweep_replaced(settings, tracker, &inventory, &output.history);
+                tracker.migrate(&inventory, &empty, |name| {
+                    output.shared.history.knows(&name.to_string())
+                });
+                sweep_replaced(settings, tracker, &inventory, &output.shared.history);
             }
             tracker.join(&inventory, joining, &empty);
             for name in joining {
@@ -381,15 +385,15 @@ fn restore_topics(
     inventory: &Inventory,
 ) -> Result<(), ConnectorError> {
     let stored: HashSet<_> = tracker.tables().filter_map(|(_, it)| it.output.as_ref()).collect();
-    let outputs: HashSet<_> = inventory.outputs().map(|table| &table.name).collect();
-    output.restore_topics(|name| {
-        outputs.contains(name) && (stored.contains(name) || !tracker.has_baseline())
-    });
+    let outputs: Vec<_> = inventory.outputs().map(|table| &table.name).collect();
+    for name in outputs.iter().filter(|name| stored.contains(**name) || !tracker.has_baseline()) {
+        output.shared.restore_topic(*name);
+    }
     // A table that is captured again may find its topic taken. That must fail before the state lists
     // the table, because the next start would give it the topic.
     for table in inventory.outputs() {
-        if output.history.knows(&table.name.to_string()) {
-            output.topic(&table.name)?;
+        if output.shared.history.knows(&table.name.to_string()) {
+            output.shared.topic(&table.name)?;
         }
     }
     Ok(())
@@ -399,7 +403,7 @@ fn restore_topics(
 /// an initial snapshot. Only a job writes tombstones. Only a job can also omit the begin and end
 /// marks, which would make consumers discard rows whose deletes are skipped.
 fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> bool {
-    (settings.is_per_table() || settings.skipped.delete) && history.knows(&name.to_string())
+    (settings.is_per_table || settings.skipped.delete) && history.knows(&name.to_string())
 }
 
 /// Queues the cleanup after starting over. Consumers may hold tables that no longer exist
@@ -423,12 +427,12 @@ fn sweep_replaced(
             _ => {}
         }
     }
-    if !matches!(settings.snapshot, SnapshotMode::WhenNeeded | SnapshotMode::Always) {
+    if !settings.snapshot.may_start_over() {
         return;
     }
     for name in first::pending(tracker).iter().filter(|name| needs_job(settings, history, name)) {
         tracker.change_snapshots(name, |it| it.first = None);
         let reason = Some(first::lost_with_slot(name));
-        tracker.queue_job(name, Job { reason, ..Job::default() });
+        tracker.jobs.queue(name, Job { reason, ..Job::default() });
     }
 }

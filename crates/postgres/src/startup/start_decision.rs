@@ -1,10 +1,10 @@
 //! Decides how to start, from the stored offset, the slot and the server (rule P3).
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_database::standard_literal;
 
 use super::timeline::{TimelineAncestry, TimelineSwitch, descent};
 use crate::error::{begin_again, code};
-use crate::name::literal;
 use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
 use crate::settings::Adopt;
@@ -202,7 +202,7 @@ pub(crate) fn slot_without_offset(name: &str, slot: &Slot) -> ConnectorError {
             "choose another slot.name; or set slot.adopt=stream to resume from that position, or \
                  slot.adopt=resnapshot to drop the slot and start over; or, if the slot is unused: SELECT \
                  pg_drop_replication_slot({})",
-            literal(name)
+            standard_literal(name)
         ),
     )
 }

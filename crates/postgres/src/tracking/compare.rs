@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 use super::Tracker;
-use super::state::{PublicationState, Scope, TableState};
+use super::job::Scope;
+use super::state::{PublicationState, TableState};
 use super::values::MAYBE_UNLOGGED;
 use crate::error::code;
 use crate::inventory::{AttachedRows, Inventory, Table};
@@ -151,7 +152,7 @@ impl Tracker {
             .drifts
             .iter()
             .find(|it| matches!(it.kind, DriftKind::Changed | DriftKind::Removed));
-        match changed.filter(|_| self.settings.change_handling == ChangeHandling::Fail) {
+        match changed.filter(|_| self.settings.on_table_change == ChangeHandling::Fail) {
             None => Ok(comparer.result),
             Some(drift) => Err(ConnectorError::stop(
                 code::TABLE_CHANGED,
@@ -282,7 +283,7 @@ impl Comparer<'_> {
         let is_merged = new.is_under_root() || self.tracker.settings.follows_ids;
         let is_moved = is_merged && !old.has_same_attachments(new);
         let is_renamed_key =
-            self.tracker.settings.is_per_table() && !old.key_names().eq(new.key_names());
+            self.tracker.settings.is_per_table && !old.key_names().eq(new.key_names());
         let cause = match () {
             () if new.is_output() && (old.key != new.key || is_renamed_key) => {
                 "has a different key"
@@ -311,10 +312,7 @@ impl Comparer<'_> {
             true => new.is_empty || table.partitioned,
             false => new.is_empty && table.parent.is_some() && !self.known.contains(&table.name),
         };
-        let has_old_rows = self.tracker.snapshots(&output.name).is_some_and(|it| {
-            it.has_leftovers || it.jobs.iter().any(|job| job.scope == Scope::Empty)
-        });
-        if has_old_rows {
+        if self.tracker.has_old_rows(&output.name) {
             let reason = format!("{} now names another table", output.name);
             return self.report(&output.name, Scope::Whole, reason, DriftKind::Changed);
         }
@@ -497,7 +495,7 @@ impl Comparer<'_> {
         if !self.blocked.contains(&table.oid) {
             return Ok(());
         }
-        if settings.change_handling == ChangeHandling::Warn {
+        if settings.on_table_change == ChangeHandling::Warn {
             self.report(&table.name, Scope::Whole, what, DriftKind::Changed);
             return Ok(());
         }

@@ -1,8 +1,10 @@
 //! The entries of the state topic.
 
+use highwater_cdc::source::{Ending, Outcome, TableJobs};
 use highwater_cdc::task::journal;
 use serde::{Deserialize, Serialize};
 
+use super::job::{Job, JobCursor, Scope};
 use super::state::{Header, Snapshots, TableState};
 use crate::name::TableName;
 
@@ -20,7 +22,7 @@ pub(crate) enum EntryId {
 pub(crate) enum Entry {
     Header(Header),
     Table(u32, Option<TableState>),
-    Snapshots(TableName, Option<Snapshots>),
+    Snapshots(TableName, Option<StoredSnapshots>),
 }
 
 impl journal::Entry for Entry {
@@ -32,5 +34,77 @@ impl journal::Entry for Entry {
             Self::Table(oid, state) => (EntryId::Table(*oid), state.is_some()),
             Self::Snapshots(name, state) => (EntryId::Snapshots(name.clone()), state.is_some()),
         }
+    }
+}
+
+/// The stored form of a name's snapshots and jobs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredSnapshots {
+    #[serde(flatten)]
+    snapshots: Snapshots,
+    jobs: Vec<StoredJob>,
+    last: Option<StoredOutcome>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredJob {
+    #[serde(flatten)]
+    cursor: JobCursor,
+    reason: Option<String>,
+    request: Option<String>,
+    rows: u64,
+}
+
+/// The result of a table's last job. A stale table without a job is stored as completed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredOutcome {
+    ending: Ending,
+    rows: u64,
+    request: Option<String>,
+    reason: Option<String>,
+    stale: Option<String>,
+}
+
+impl StoredSnapshots {
+    /// Returns `None` if a name has nothing to store.
+    pub(super) fn new(
+        snapshots: Option<&Snapshots>,
+        jobs: Option<&TableJobs<JobCursor>>,
+    ) -> Option<Self> {
+        let job =
+            |Job { cursor, reason, request, rows, .. }| StoredJob { cursor, reason, request, rows };
+        let outcome = |Outcome { state, rows, request, reason, stale }| match state {
+            Ending::Stale => StoredOutcome { stale: stale.or(reason), ..StoredOutcome::default() },
+            ending => StoredOutcome { ending, rows, request, reason, stale },
+        };
+        let TableJobs { jobs, last } = jobs.cloned().unwrap_or_default();
+        let stored = Self {
+            snapshots: snapshots.cloned().unwrap_or_default(),
+            jobs: jobs.into_iter().map(job).collect(),
+            last: last.map(outcome),
+        };
+        (stored != Self::default()).then_some(stored)
+    }
+
+    pub(super) fn split(self) -> (Snapshots, TableJobs<JobCursor>) {
+        let job = |StoredJob { cursor, reason, request, rows }| {
+            let condition = match &cursor.scope {
+                Scope::Where(condition) => Some(condition.clone()),
+                _ => None,
+            };
+            Job { is_first: false, request, reason, condition, rows, cursor }
+        };
+        let outcome = |StoredOutcome { ending, rows, request, reason, stale }| Outcome {
+            state: ending,
+            rows,
+            request,
+            reason,
+            stale,
+        };
+        let jobs = self.jobs.into_iter().map(job).collect();
+        (self.snapshots, TableJobs { jobs, last: self.last.map(outcome) })
     }
 }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use super::Tracker;
 use super::compare::{Comparer, DriftKind};
-use super::state::{FirstSnapshot, Snapshots, TableState};
+use super::state::{FirstSnapshot, TableState};
 use crate::inventory::Table;
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
@@ -20,17 +20,17 @@ impl Tracker {
         let is_passed = |first: &FirstSnapshot| {
             first.is_done() && first.ranges.iter().all(|range| range.point <= at)
         };
-        let is_settled = |snapshots: &Snapshots| {
-            snapshots.jobs.is_empty()
-                && snapshots.first.as_ref().is_none_or(is_passed)
-                && snapshots.last.as_ref().is_none_or(|last| last.stale.is_none())
+        let is_settled = |name: &TableName| {
+            let jobs = self.jobs.tables().get(name);
+            self.snapshots(name).and_then(|it| it.first.as_ref()).is_none_or(is_passed)
+                && jobs.is_none_or(|table| table.jobs.is_empty() && table.stale_reason().is_none())
         };
-        let names = old.output.iter().chain([name]);
+        let mut names = old.output.iter().chain([name]);
         self.settings.follows_ids
             && old.first_seen.is_none()
             && old.output.is_some()
             && old.other_names.is_empty()
-            && names.filter_map(|name| self.snapshots(name)).all(is_settled)
+            && names.all(is_settled)
     }
 }
 

@@ -10,7 +10,8 @@ pub(crate) mod compare;
 mod entry;
 mod families;
 mod follow;
-pub(crate) mod jobs;
+pub(crate) mod job;
+mod response;
 pub(crate) mod state;
 mod values;
 
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::route::plain_record;
+use highwater_cdc::source::Jobs;
 use highwater_cdc::task::journal::{self, Journal, Mark};
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord,
@@ -30,7 +32,8 @@ use crate::offset::{Positions, Reached, StateMark, StoredOffset};
 use crate::schema::identity::IdPrefix;
 use crate::schema::lineage::Families;
 use crate::settings::{Settings, state_topic};
-use entry::{Entry, EntryId};
+use entry::{Entry, EntryId, StoredSnapshots};
+use job::JobCursor;
 use state::{Header, Snapshots, TableState};
 
 /// The contents of the state topic.
@@ -52,8 +55,8 @@ pub(crate) struct Tracker {
     /// The parents that have exclusions or masks, with their current and former children, as stored
     /// in `snapshots`.
     families: Families,
-    /// The names of the tables that have snapshot jobs.
-    queue: BTreeSet<TableName>,
+    /// The snapshots that run while changes flow.
+    pub(crate) jobs: Jobs<TableName, JobCursor>,
     changed: BTreeSet<EntryId>,
     /// The last commit in which the stream described each table for a row.
     written: BTreeMap<u32, Commit>,
@@ -94,7 +97,7 @@ impl Tracker {
             tables: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             families: Families::default(),
-            queue: BTreeSet::new(),
+            jobs: Jobs::new(settings),
             changed: BTreeSet::new(),
             written: BTreeMap::new(),
             stored: journal.mark().sequence,
@@ -108,11 +111,15 @@ impl Tracker {
                 Entry::Header(header) => tracker.header = header,
                 Entry::Table(oid, state) => tracker.set_table(oid, state),
                 Entry::Snapshots(name, state) => {
-                    tracker.change_snapshots(&name, |it| *it = state.unwrap_or_default());
+                    let (snapshots, jobs) = state.unwrap_or_default().split();
+                    tracker.change_snapshots(&name, |stored| *stored = snapshots);
+                    tracker.jobs.set(&name, jobs);
                 }
             }
         }
         tracker.changed.clear();
+        tracker.jobs.take_changed();
+        tracker.jobs.is_paused = tracker.header.is_paused;
         if tracker.header.id_prefix.is_empty() {
             let StoredOffset { system_id, database, .. } = &tracker.offset;
             let [system_id, database] = [system_id, database].map(|it| it.as_deref().unwrap_or(""));
@@ -218,10 +225,6 @@ impl Tracker {
                 None => self.families.0.remove(name),
             };
         }
-        match state.jobs.is_empty() {
-            true => self.queue.remove(name),
-            false => self.queue.insert(name.clone()),
-        };
         if state != Snapshots::default() {
             self.snapshots.insert(name.clone(), state);
         }
@@ -242,7 +245,7 @@ impl Tracker {
     /// Returns true if there are changes to flush.
     #[inline]
     pub(crate) fn has_changes(&self) -> bool {
-        !self.changed.is_empty()
+        !self.changed.is_empty() || self.jobs.has_changes()
     }
 
     /// Appends the records of all changes. They carry the position at `at` with the earlier state;
@@ -253,6 +256,7 @@ impl Tracker {
             let record = plain_record(&self.topic, key, bytes::Bytes::new(), Arc::clone(&position));
             SourceItem::Record(SourceRecord { value, boundary: false, ..record })
         };
+        self.changed.extend(self.jobs.take_changed().into_iter().map(EntryId::Snapshots));
         if !self.changed.is_empty() {
             out.extend(self.journal.take_obsolete(self.stored).map(|key| record(key, None)));
         }
@@ -261,7 +265,11 @@ impl Tracker {
                 EntryId::Header => Entry::Header(self.header.clone()),
                 EntryId::Table(oid) => Entry::Table(oid, self.tables.get(&oid).cloned()),
                 EntryId::Snapshots(name) => {
-                    Entry::Snapshots(name.clone(), self.snapshots.get(&name).cloned())
+                    let stored = StoredSnapshots::new(
+                        self.snapshots.get(&name),
+                        self.jobs.tables().get(&name),
+                    );
+                    Entry::Snapshots(name, stored)
                 }
             };
             let (key, value) = self.journal.append(entry, generation);

@@ -1,8 +1,5 @@
 //! The entries of the state topic. Their JSON is a stored format: fields may only be added.
 
-use std::collections::VecDeque;
-
-use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
 use crate::inventory::{Attribute, Inventory, Table};
@@ -254,15 +251,12 @@ impl TableState {
     }
 }
 
-/// The queued, running and finished snapshots of the table that records know under one name.
+/// The state that belongs to a name in records rather than to a table, apart from its snapshot jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Snapshots {
     /// The snapshot that precedes the table's changes.
     pub(crate) first: Option<FirstSnapshot>,
-    /// Snapshots that run while changes flow, in order.
-    pub(crate) jobs: VecDeque<Job>,
-    pub(crate) last: Option<Outcome>,
     /// Whether consumers keep the rows of a table that no longer has the name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_leftovers: bool,
@@ -313,84 +307,4 @@ impl FirstSnapshot {
         self.ranges.push(Range { through, point });
         self.index = index;
     }
-}
-
-/// The rows that a [`Job`] reads.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Scope {
-    /// All rows, between `SNAPSHOT_BEGIN` and `SNAPSHOT_END`.
-    #[default]
-    Whole,
-    /// Only the begin and end marks, because the name no longer refers to a captured table.
-    Empty,
-    /// The rows of one partition.
-    Partition(u32),
-    /// The rows that meet an SQL condition.
-    Where(String),
-    /// Only the rows in [`Job::repair`].
-    Repair,
-}
-
-impl Scope {
-    /// Returns true if the snapshot replaces everything that consumers have of the table.
-    pub(crate) const fn replaces(&self) -> bool {
-        matches!(self, Self::Whole | Self::Empty)
-    }
-}
-
-/// A snapshot that runs while changes flow.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Job {
-    pub(crate) scope: Scope,
-    /// The reason for the job, if the connector started it because the table changed without row
-    /// events.
-    pub(crate) reason: Option<String>,
-    /// The id of the request, if an operator asked for it.
-    pub(crate) request: Option<String>,
-    /// The position and generation at which it began.
-    pub(crate) begun: Option<(Lsn, Generation)>,
-    /// Whether consumers had rows of the table when it first began.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) is_repeat: Option<bool>,
-    /// The last key that was delivered.
-    pub(crate) after: Option<Key>,
-    /// Whether the end of the table was reached.
-    pub(crate) is_read: bool,
-    /// Keys that a row moved to without its TOASTed values. Those rows are read at the end.
-    pub(crate) repair: Vec<Key>,
-    pub(crate) rows: u64,
-    /// The event index after the last record that this progress covers.
-    pub(crate) index: u64,
-}
-
-impl Job {
-    /// Discards the progress.
-    pub(crate) fn restart(&mut self) {
-        let Self { scope, reason, request, is_repeat, .. } = std::mem::take(self);
-        *self = Self { scope, reason, request, is_repeat, ..Self::default() };
-    }
-}
-
-/// The way in which a table's last job ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Ending {
-    #[default]
-    Completed,
-    Cancelled,
-    Failed,
-}
-
-/// The result of a table's last job.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Outcome {
-    pub(crate) ending: Ending,
-    pub(crate) rows: u64,
-    pub(crate) request: Option<String>,
-    pub(crate) reason: Option<String>,
-    /// The reason that consumers' copies differ from the table. A whole snapshot clears it.
-    pub(crate) stale: Option<String>,
 }

@@ -2,15 +2,16 @@
 
 use std::collections::HashSet;
 
+use highwater_cdc::source::TableJobs;
 use highwater_connector::OwnRecord;
 use proptest::prelude::*;
 
 use super::*;
 use crate::inventory::{Inventory, Publication, Table};
 use crate::offset::lsn::Lsn;
-use state::{Job, Scope};
+use job::Job;
 
-type Entries = (BTreeMap<u32, TableState>, BTreeMap<TableName, Snapshots>);
+type Entries = (BTreeMap<u32, TableState>, BTreeMap<TableName, TableJobs<JobCursor>>);
 
 fn load(topic: &[OwnRecord], offset: &StoredOffset) -> Result<Tracker, ConnectorError> {
     let mut records = StoredRecords::default();
@@ -19,7 +20,7 @@ fn load(topic: &[OwnRecord], offset: &StoredOffset) -> Result<Tracker, Connector
 }
 
 fn entries(tracker: &Tracker) -> Entries {
-    (tracker.tables.clone(), tracker.snapshots.clone())
+    (tracker.tables.clone(), tracker.jobs.tables().clone())
 }
 
 /// Flushes, and returns the records and the offset that covers them.
@@ -69,7 +70,7 @@ proptest! {
         let mut covered = entries(&tracker);
         for (oid, file, ending, written) in steps {
             tracker.set_table(oid, (file > 0).then(|| TableState { file, ..TableState::default() }));
-            tracker.queue_job(&TableName::new("public", "t"), Job { scope: Scope::Whole, rows: file.into(), ..Job::default() });
+            tracker.jobs.queue(&TableName::new("public", "t"), Job { rows: file.into(), ..Job::default() });
             let (records, offset) = flush(&mut tracker);
             let written = if ending == 2 { written.index(records.len() + 1) } else { records.len() };
             topic.extend(records.into_iter().take(written));
@@ -126,7 +127,7 @@ fn the_fixture_of_form_2_loads() {
         .map(|(_, it)| (it.name.table.as_str(), it.columns.len(), it.ancestors.len()))
         .collect();
     assert_eq!(tables, [("fence", 1, 0), ("orders", 3, 0), ("events", 1, 0), ("events_1", 1, 1)]);
-    assert!(tracker.stale().next().unwrap().reason.contains("column n was added with values"));
+    assert!(tracker.jobs.stale_tables()[0].reason.contains("column n was added with values"));
 }
 
 #[test]

@@ -168,7 +168,7 @@ async fn new_partition_is_captured_through_its_root() {
              insert into t15 values(1,'c',1)",
         )
         .await;
-    assert_eq!(lines, [r#"c +{"id":1,"k":"c","v":1}"#]);
+    assert_eq!(lines, ["ddl", r#"c +{"id":1,"k":"c","v":1}"#]);
 }
 
 #[tokio::test]

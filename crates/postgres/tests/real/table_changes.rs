@@ -179,7 +179,7 @@ async fn without_snapshots_a_changed_table_is_stale_until_it_is_requested() {
     rig.stopped().await;
     rig.quiesce().await;
     assert!(
-        rig.warnings().contains("highwater snapshot <connector> 'public.t'"),
+        rig.warnings().contains("highwater snapshot <connector> public.t"),
         "{}",
         rig.warnings()
     );

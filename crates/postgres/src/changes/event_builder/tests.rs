@@ -46,8 +46,9 @@ fn engine_of(
     descriptions: Vec<TableDescription>,
 ) -> EventBuilder {
     let filter = Filter::new("", "", "", r"public\.t0").unwrap();
-    let settings =
-        Settings { routing: routing.clone(), record_limit: 10_000, filter, ..Settings::sample() };
+    let mut settings = Settings { filter, ..Settings::sample() };
+    settings.source.is_per_table = matches!(routing, Routing::Tables(_));
+    settings.source.record_limit = 10_000;
     let output = Output::new(&settings, "d", Generation::from_bits(1), descriptions);
     let tables =
         (0..10).map(|oid| crate::inventory::Table::sample(oid, &format!("t{oid}"))).collect();

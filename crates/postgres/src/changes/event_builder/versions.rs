@@ -48,7 +48,7 @@ impl EventBuilder {
             (open.commit(), (&*open.position, open.index), &mut self.delivery);
         let KnownRelation { relation, name, facts, .. } = known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
-        delivery.output.topic(name)?;
+        delivery.output.shared.topic(name)?;
         let stored = Stored::find(delivery, known, at, open.index < open.skip);
         let Key { columns: key, pending: key_pending } = key(delivery, known, &stored, commit);
         let mut table_facts = facts.table.clone();
@@ -124,7 +124,7 @@ impl EventBuilder {
 impl Stored {
     fn find(delivery: &Delivery, known: &KnownRelation, at: At<'_>, is_covered: bool) -> Self {
         let (history, id) =
-            (&delivery.output.history, delivery.tracker.table_id(known.relation.oid));
+            (&delivery.output.shared.history, delivery.tracker.table_id(known.relation.oid));
         let here: Vec<_> = history.beginning(&known.name.to_string(), at).collect();
         let begun = here.iter().rfind(|stored| stored.identity.id.as_ref() == Some(&id));
         let is_before_end = delivery

@@ -1,0 +1,169 @@
+//! Stores the result of a comparison, and queues a snapshot or a warning for each changed table.
+
+use std::collections::{BTreeMap, HashSet};
+
+use highwater_cdc::source::{Command, Ending};
+use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::text::shell_word;
+
+use super::Tracker;
+use super::compare::{Comparison, Drift, DriftKind, Survey};
+use super::job::{Job, JobCursor, Scope};
+use super::state::{PublicationState, Snapshots};
+use crate::error::code;
+use crate::name::TableName;
+use crate::schema::key_order::Key;
+use crate::settings::ChangeHandling;
+
+/// The maximum number of rows that a job repairs one by one. With more, the table is read again.
+const REPAIRS: usize = 100;
+
+impl Tracker {
+    /// Stores the result of a comparison as the table state, and responds to each table that
+    /// changed without row events. Returns a message for each affected table name.
+    pub(crate) fn apply(
+        &mut self,
+        survey: &Survey,
+        comparison: Comparison,
+    ) -> BTreeMap<TableName, String> {
+        let Comparison { tables, mut drifts, .. } = comparison;
+        let gone: Vec<u32> =
+            self.tables.keys().copied().filter(|oid| !tables.contains_key(oid)).collect();
+        gone.into_iter().for_each(|oid| self.set_table(oid, None));
+        tables.into_iter().for_each(|(oid, state)| self.set_table(oid, Some(state)));
+        let inventory = &survey.inventory;
+        self.horizon = Some(inventory.visibility.horizon);
+        self.offset.publication = inventory.publication.as_ref().map(|it| it.row.clone());
+        let (publication, fingerprint) =
+            (PublicationState::of(inventory), &self.settings.fingerprint);
+        if (&publication, fingerprint) != (&self.header.publication, &self.header.fingerprint) {
+            self.header.fingerprint = fingerprint.clone();
+            self.header_mut().publication = publication;
+        }
+        self.keep_families(inventory);
+        self.forget_unused_names();
+        // The whole table comes first, and makes reading a partition unnecessary.
+        drifts.sort_by_key(|it| (!it.scope.replaces(), it.kind != DriftKind::Changed));
+        let (mut replaced, mut notices) = (HashSet::new(), BTreeMap::new());
+        for drift in drifts {
+            if replaced.contains(&drift.name) {
+                continue;
+            }
+            replaced.extend(drift.scope.replaces().then(|| drift.name.clone()));
+            notices.extend(self.respond(&drift).map(|notice| (drift.name, notice)));
+        }
+        notices
+    }
+
+    /// Handles a table that no longer exists and for which no tracking state was stored.
+    pub(crate) fn note_missing(&mut self, name: TableName) {
+        let kind = match self.settings.filter.captures(&name, &[]) {
+            true => DriftKind::Removed,
+            false => DriftKind::Changed,
+        };
+        let reason = format!("{name} no longer exists");
+        self.respond(&Drift { name, scope: Scope::Empty, reason, kind });
+    }
+
+    pub(super) fn forget_unused_names(&mut self) {
+        let used: HashSet<&TableName> =
+            self.tables.values().filter_map(|it| it.output.as_ref()).collect();
+        let is_awaited = |name: &TableName| {
+            let mut jobs = self.jobs.tables().get(name).into_iter().flat_map(|table| &table.jobs);
+            self.has_old_rows(name) || jobs.any(|job| job.request.is_some())
+        };
+        let names = self.snapshots.keys().chain(self.jobs.tables().keys());
+        let unused = names.filter(|name| !used.contains(name) && !is_awaited(name));
+        for name in unused.cloned().collect::<Vec<_>>() {
+            self.jobs.remove(&name);
+            self.change_snapshots(&name, |it| {
+                *it = Snapshots { family: it.family.take(), ..Snapshots::default() };
+            });
+        }
+    }
+
+    fn respond(&mut self, drift: &Drift) -> Option<String> {
+        let Drift { name, scope, reason, kind } = drift;
+        let settings = &self.settings;
+        let is_read = match kind {
+            DriftKind::Added | DriftKind::Unreadable if !settings.snapshot.reads_data() => {
+                tracing::info!(
+                    "{reason}; its existing rows are not read under snapshot.mode=no_data"
+                );
+                return None;
+            }
+            DriftKind::Added => true,
+            DriftKind::Unreadable => false,
+            // A topic outlives its table, as with Debezium.
+            DriftKind::Removed if settings.is_per_table => false,
+            // With deletes skipped, consumers keep the rows of a table that is gone.
+            _ if *scope == Scope::Empty && settings.skipped.delete => false,
+            // A filtered snapshot would leave the other rows that consumers have as they are.
+            _ if self.snapshot_condition(name).is_some() => false,
+            _ => settings.on_table_change == ChangeHandling::Snapshot,
+        };
+        let response = match (scope, is_read) {
+            (Scope::Empty, false) => format!("consumers keep the rows of {name}"),
+            (_, false) => format!(
+                "consumers' copies are stale until you run: highwater snapshot {CONNECTOR_NAME} {}",
+                shell_word(&name.to_string())
+            ),
+            (Scope::Empty, true) => format!("consumers' copies of {name} are emptied"),
+            (Scope::Partition(_), true) => "that partition is read".to_owned(),
+            (_, true) => format!("{name} is read in a snapshot"),
+        };
+        let cursor = JobCursor::new(scope.clone());
+        match (is_read, scope) {
+            (true, _) => self
+                .jobs
+                .queue(name, Job { reason: Some(reason.clone()), cursor, ..Job::default() }),
+            (false, Scope::Empty) => {
+                self.change_snapshots(name, |snapshots| snapshots.has_leftovers = true)
+            }
+            (false, _) => self.jobs.mark_stale(name, reason.clone()),
+        }
+        tracing::warn!(code = code::TABLE_CHANGED, "{reason}; {response}");
+        // A stale table is reported for as long as it is stale.
+        (is_read || *scope == Scope::Empty).then(|| format!("{reason}; {response}"))
+    }
+
+    /// Ends a table's current job. `failure` is the cause if the job did not complete.
+    pub(crate) fn end_job(&mut self, name: &TableName, ending: Ending, failure: Option<String>) {
+        if ending == Ending::Completed && self.jobs.job(name).is_some_and(Job::replaces) {
+            self.change_snapshots(name, |snapshots| snapshots.has_leftovers = false);
+        }
+        self.jobs.end(name, ending, failure);
+    }
+
+    /// Applies a request or a signal to the jobs.
+    pub(crate) fn obey(&mut self, command: Command<TableName>) {
+        self.jobs.apply(command);
+        if self.jobs.is_paused != self.header.is_paused {
+            self.header_mut().is_paused = self.jobs.is_paused;
+        }
+    }
+
+    /// Returns true if consumers still have rows of a table that no longer has this name.
+    pub(super) fn has_old_rows(&self, name: &TableName) -> bool {
+        let mut jobs = self.jobs.tables().get(name).into_iter().flat_map(|table| &table.jobs);
+        self.snapshots(name).is_some_and(|snapshots| snapshots.has_leftovers)
+            || jobs.any(|job| job.cursor.scope == Scope::Empty)
+    }
+
+    /// Schedules a re-read of a row whose TOASTed values consumers may lack. The row moved to `key`
+    /// from a key that a snapshot had not delivered.
+    pub(crate) fn repair(&mut self, name: &TableName, key: Key) {
+        self.jobs.change_table(name, |table| {
+            if table.jobs.is_empty() {
+                let cursor = JobCursor { is_read: true, ..JobCursor::new(Scope::Repair) };
+                table.jobs.push_back(Job { cursor, ..Job::default() });
+            }
+            let Some(Job { cursor, .. }) = table.jobs.front_mut() else { return };
+            if cursor.repair.len() >= REPAIRS {
+                table.queue(Job::default());
+            } else if !cursor.repair.contains(&key) {
+                cursor.repair.push(key);
+            }
+        });
+    }
+}
