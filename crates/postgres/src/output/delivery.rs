@@ -24,15 +24,17 @@ const NOTICES: usize = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct Stamp {
     lsn: Lsn,
-    position: String,
+    pub(super) position: String,
     time_us: i64,
     pub(crate) mark: SnapshotMark,
     pub(crate) xid: Option<u32>,
+    /// Whether the records belong to a first snapshot, whose descriptions begin at its own position.
+    pub(crate) is_exported: bool,
 }
 
 impl Stamp {
     pub(crate) fn new(lsn: Lsn, time_us: i64, mark: SnapshotMark) -> Self {
-        Self { lsn, position: lsn.sortable(), time_us, mark, xid: None }
+        Self { lsn, position: lsn.sortable(), time_us, mark, xid: None, is_exported: false }
     }
 
     /// Returns the position of a description that applies from the next commit on.

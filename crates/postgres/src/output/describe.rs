@@ -164,7 +164,7 @@ impl Delivery {
         let lineage = self.tracker.with_former_parents(&layout.facts.lineage);
         let facts = &TableFacts { lineage, ..layout.facts.clone() };
         let position = stamp.just_before();
-        let at = (&*position, self.index);
+        let at = if stamp.is_exported { (&*stamp.position, 0) } else { (&*position, self.index) };
         let root = facts.root(*oid);
         let id = |column: &CatalogColumn| match column.root_number {
             Some(number) => column_id(root, number),

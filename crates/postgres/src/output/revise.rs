@@ -132,12 +132,13 @@ impl Delivery {
             self.tracker.tables().filter(|(_, it)| it.is_output() && it.first_seen.is_none());
         let outputs: Vec<_> = outputs.map(|(oid, state)| (oid, state.clone())).collect();
         for (oid, state) in outputs {
-            // A description of release 0.2.0 can begin after the stored position.
-            let released = self.output.shared.history.newest(&state.name.to_string());
-            let released = released.filter(|newest| newest.identity.id.is_none());
-            let after_released =
-                released.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
-            let at = after_released.unwrap_or_default().max((&*position, self.index));
+            // The newest description can begin after the stored position.
+            let history = &self.output.shared.history;
+            let released =
+                history.newest(&state.name.to_string()).filter(|it| it.identity.id.is_none());
+            let newest = history.by_id(&self.tracker.table_id(oid)).or(released);
+            let after_newest = newest.as_ref().map(|it| (&*it.from_position, it.from_index + 1));
+            let at = after_newest.unwrap_or_default().max((&*position, self.index));
             let table = inventory.tables.get(&oid);
             let stored = self.previous(oid, &state.name, at);
             let before = match (&stored, table) {

@@ -117,8 +117,8 @@ pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Findin
     findings.extend(children.into_iter().take(10).map(|(parent, names)| {
         warning(
             format!(
-                "{} is not captured: it inherits from the excluded table {parent}, or appears to have \
-                 been its partition",
+                "{} is not captured: it was renamed from or inherits from the excluded table {parent}, \
+                 or appears to have been its partition",
                 list(names)
             ),
             "the table may hold rows of the excluded table",

@@ -34,6 +34,8 @@ pub(crate) struct Family {
     pub(crate) columns: Vec<String>,
     /// Whether the publication has covered the parent, and so its new partitions.
     pub(crate) is_published: bool,
+    /// The OIDs of its current and former children. An excluded table is also its own member, so that
+    /// it stays excluded under another name.
     pub(crate) members: BTreeSet<u32>,
 }
 

@@ -13,7 +13,7 @@ const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOut {
     WorkTable,
-    /// It inherits from this excluded table, or was its partition.
+    /// It had the name of this excluded table, inherits from it, or was its partition.
     ChildOf(TableName),
 }
 
@@ -70,6 +70,12 @@ impl Filter {
     pub(crate) fn excludes(&self, name: &TableName) -> bool {
         (self.schemas.exclude.matches(&name.schema) || self.tables.exclude.matches(&name.plain()))
             && !self.is_extra(name)
+    }
+
+    /// Returns true if `table.exclude.list` has a table's exact name. Such an exclusion follows the
+    /// table through a rename. A pattern such as `.*_staging` describes names, and does not.
+    pub(crate) fn excludes_exactly(&self, name: &TableName) -> bool {
+        self.tables.exclude.spells_out(&name.plain(), &name.table) && !self.is_extra(name)
     }
 
     /// Returns true if the configuration asks for a table by its exact name.

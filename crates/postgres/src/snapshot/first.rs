@@ -156,7 +156,8 @@ impl FirstReader {
             tables.iter().map(|(table, _)| &table.name).filter(|it| !settings.is_signal_table(it));
         let names = names.map(TableName::plain).collect::<Vec<_>>().join(",");
         let mut stamp = Stamp::new(exported.point, exported.time_us, SnapshotMark::True);
-        // Debezium's snapshot takes the next transaction id. This one takes none, and only names it.
+        stamp.is_exported = true;
+        // Debezium's snapshot rows carry the next transaction id. These do too, without using up an id.
         stamp.xid = settings.options.has_defaults.then_some(inventory.visibility.horizon.xmax);
         let (pieces, planner) = readers::spawn(settings, catalog, &exported.name, tables);
         Ok(Self {

@@ -31,6 +31,9 @@ impl Files {
                 family.is_published |= parent.published.is_some();
             }
         }
+        for table in tables().filter(|table| settings.filter.excludes_exactly(&table.name)) {
+            families.0.entry(table.name.clone()).or_default().members.insert(table.oid);
+        }
         families.0.retain(|name, family| is_restricted(settings, name, &family.columns));
         for table in tables().filter(|it| self.may_be_detached(it)) {
             let columns = table.columns.iter().map(|it| &it.name).collect();
@@ -117,6 +120,9 @@ impl Tracker {
     /// Adds the remembered parents of a table, and of the tables above it, to a lineage.
     pub(crate) fn with_former_parents(&self, lineage: &Lineage) -> Lineage {
         let mut lineage = lineage.clone();
+        if self.families.0.is_empty() {
+            return lineage;
+        }
         let parents = lineage
             .oids
             .iter()
@@ -125,10 +131,7 @@ impl Tracker {
         let own = lineage.oids.first().copied();
         // Under a root's name, a snapshot also reads the partitions that came from other parents.
         let partitions = self.tables().filter(|(_, it)| own.is_some() && it.published_as == own);
-        let has_families = !self.families.0.is_empty();
-        let former = partitions
-            .take_while(|_| has_families)
-            .flat_map(|(oid, _)| self.families.parents_of(oid));
+        let former = partitions.flat_map(|(oid, _)| self.families.parents_of(oid));
         lineage.related.extend(parents.chain(former).cloned());
         lineage
     }

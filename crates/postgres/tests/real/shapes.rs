@@ -4,7 +4,7 @@ use crate::rig::Rig;
 
 #[tokio::test]
 async fn ddl_inside_a_transaction_is_announced_in_order() {
-    let mut rig = Rig::new("create table t8(id int primary key, a int, b text)").await;
+    let mut rig = Rig::new("create table t8(a int, id int primary key, b text)").await;
     rig.stream("insert into t8 values(1,1,'x')").await;
     let lines = rig
         .stream(
@@ -18,9 +18,9 @@ async fn ddl_inside_a_transaction_is_announced_in_order() {
     assert_eq!(
         lines,
         [
-            r#"c +{"id":2,"a":2,"b":"y"}"#,
+            r#"c +{"a":2,"id":2,"b":"y"}"#,
             "ddl",
-            r#"c +{"id":3,"a":3,"b":"z","c":7}"#,
+            r#"c +{"a":3,"id":3,"b":"z","c":7}"#,
             "ddl",
             r#"c +{"id":4,"b":"w","c":7}"#,
             "ddl",

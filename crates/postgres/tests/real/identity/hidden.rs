@@ -61,3 +61,18 @@ async fn a_partition_that_moves_between_two_checks_keeps_its_first_parents_rules
         rig.assert_no_leak(rule.0);
     }
 }
+
+#[tokio::test]
+async fn a_table_that_is_excluded_by_its_exact_name_stays_excluded_after_a_rename() {
+    let schema = format!(
+        "{TABLE}; create table n_staging(id int primary key); insert into n_staging values (1)"
+    );
+    let mut rig =
+        streaming(&schema, &[ALL_TABLES, ("table.exclude.list", "public.t,.*_staging")]).await;
+    let statements =
+        "alter table t rename to u;; update u set a = 'b';; alter table n_staging rename to n";
+    rig.migrate_while_stopped(statements).await;
+    rig.assert_no_leak(statements);
+    assert!(rig.warnings().contains("public.u is not captured"), "{}", rig.warnings());
+    assert_eq!(rig.count("n", "r"), 1);
+}

@@ -34,7 +34,8 @@ async fn run_while_stopped(rig: &mut Rig, statements: &str) {
 fn assert_no_leak(rig: &Rig, context: impl std::fmt::Debug) {
     for (topic, record) in &rig.stored.2.lock().unwrap().records {
         for part in record.key.iter().chain(&record.value) {
-            let text = String::from_utf8_lossy(part);
+            // A description lists its hidden columns under that word.
+            let text = String::from_utf8_lossy(part).replace(r#""hidden":["#, "");
             assert!(!text.contains("hidden"), "{context:?}: {topic} has {text}");
         }
     }
