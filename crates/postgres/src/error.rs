@@ -43,7 +43,8 @@ pub mod code {
     pub const PRIVILEGE: &str = "PG_PRIVILEGE";
     /// Row-level security may hide rows from a snapshot.
     pub const ROW_SECURITY: &str = "PG_ROW_SECURITY";
-    /// The application's own UPDATE or DELETE would begin to fail.
+    /// Publishing a table without a usable replica identity would make the application's UPDATE and
+    /// DELETE fail.
     pub const REPLICA_IDENTITY: &str = "PG_REPLICA_IDENTITY";
     /// A publication's column list makes UPDATE and DELETE fail.
     pub const COLUMN_LIST: &str = "PG_COLUMN_LIST";

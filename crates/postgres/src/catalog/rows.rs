@@ -119,7 +119,8 @@ impl Catalog {
         Ok(point)
     }
 
-    /// Checks that the table is unchanged since the snapshot, and that no policy hides its rows.
+    /// Checks that no DDL has changed the table since the transaction's snapshot, and that no row
+    /// security policy hides its rows.
     ///
     /// To an older snapshot a rewritten or truncated table looks empty (manual, "Caveats" of
     /// concurrency control). The functions in the query see the current catalog.

@@ -108,17 +108,18 @@ pub(super) struct KeyComparison {
 /// Turns pgoutput messages into records.
 #[derive(Debug)]
 pub(crate) struct EventBuilder {
-    /// Builds the records. Every transaction whose commit record starts below `delivery.at` has
-    /// been yielded.
+    /// The builder of records. All transactions that committed before `delivery.at` have been
+    /// returned to the task.
     pub(super) delivery: Delivery,
     pub(super) changes: ChangeLog,
-    /// Set when the stream shows a table that is not in the stored state, so that the catalog must
-    /// be read again.
+    /// Whether the catalog should be checked at once, because the stream has shown a table or a
+    /// column that the stored state does not explain.
     pub(super) wants_survey: bool,
     /// Set when [`Self::apply`] needs a key comparison by the server. The caller must supply the
     /// answer and apply the message again.
     pub(super) question: Option<KeyComparison>,
-    /// Whether each key of the current message sorts after its bound.
+    /// The server's answers to `question` for the current message: each key, and whether it sorts
+    /// after the last key that the first snapshot read.
     pub(super) answers: Vec<(Key, bool)>,
     skipped: Skipped,
     relations: HashMap<u32, KnownRelation>,
@@ -286,8 +287,8 @@ impl EventBuilder {
         is_due.then(|| self.delivery.tracker.position(self.delivery.at))
     }
 
-    /// Yields the held-back record when no more messages will arrive. The record does not end its
-    /// transaction.
+    /// Appends the record that was held back, after an error has ended the stream in the middle of
+    /// a transaction.
     pub(crate) fn give_up(&mut self, out: &mut Vec<SourceItem>) {
         self.release(out);
     }
@@ -297,7 +298,8 @@ impl EventBuilder {
         self.open.as_ref().map(|open| open.commit_lsn)
     }
 
-    /// Names the tables that the next change may belong to. The server's errors name none.
+    /// Lists the tables that the next change may belong to. It completes the server's conversion
+    /// errors, which name no table.
     pub(super) fn suspects(&self) -> String {
         let is_suspect = |oid: &u32| self.described.is_none_or(|described| described == *oid);
         let known = self.relations.iter().filter(|(oid, _)| is_suspect(oid));

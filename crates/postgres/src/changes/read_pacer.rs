@@ -11,27 +11,29 @@ use tokio::time::Instant;
 
 use crate::pgoutput::PgTime;
 
-/// A transaction that is sent this long after its commit is part of a backlog, in microseconds.
+/// The delay between a commit and its sending, in microseconds, from which the stream counts as a
+/// backlog.
 const BACKLOG_LAG_US: i64 = 200_000;
 
 /// The pause during which a backlog accumulates in the socket buffers.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(8);
 
-/// The interval over which received bytes are counted. The socket buffers count as empty after an
-/// interval with fewer than [`FULL_INTERVAL_BYTES`].
+/// The interval over which received bytes are counted. If fewer than [`FULL_INTERVAL_BYTES`] arrive
+/// in one interval, the socket buffers are assumed to be empty.
 const INTERVAL: Duration = Duration::from_micros(300);
 const FULL_INTERVAL_BYTES: usize = 24 * 1024;
 
 /// The number of small reads allowed per millisecond when there is no backlog.
 const BURST: u32 = 8;
 
-/// After a read of this many bytes, more data is probably waiting. A TLS record is as large.
+/// A read of this many bytes suggests that more data is waiting. It is the size of a full TLS
+/// record.
 const LARGE_READ_BYTES: usize = 16 * 1024;
 
 /// Chooses the pause between two reads of the replication connection.
 #[derive(Debug)]
 pub(super) struct ReadPacer {
-    /// False for a Unix socket, which holds too few messages for a long pause.
+    /// Whether the connection buffers enough messages for a long pause. A Unix socket does not.
     is_tcp: bool,
     has_backlog: bool,
     /// The start of the current interval, and the bytes read in it.

@@ -32,11 +32,13 @@ pub(super) struct KnownRelation {
     /// The tables whose column rules apply to this relation, as of the last decision on whether it
     /// is captured.
     pub(super) lineage: Lineage,
-    /// The partitions that are published under its name and have column rules of their own.
+    /// The partitions that are published under this relation's name and have column rules of their
+    /// own.
     pub(super) restricted_partitions: Option<BTreeSet<TableName>>,
 }
 
-/// The rows of a table whose changes in one transaction are not in its first snapshot.
+/// The rows for which a transaction's changes must be delivered, because the table's first snapshot
+/// does not contain them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Uncovered<'a> {
     None,

@@ -20,10 +20,11 @@ const BUFFER_BYTES: usize = 256 * 1024;
 /// Maximum number of transactions that are spooled at once. Each uses a file descriptor.
 const TRANSACTIONS: usize = 128;
 
-/// The aborted subtransactions that one transaction may have.
+/// The maximum number of aborted subtransactions in one spooled transaction.
 const ABORTS: usize = 1_000_000;
 
-/// The bytes before each message: whether it is whole, its LSN or full size, and its length.
+/// The size of the header before each spooled message. The header has a flag for a truncated
+/// message, the LSN (or the full size, if truncated), and the length.
 const HEAD: usize = 13;
 
 #[derive(Debug, Default)]

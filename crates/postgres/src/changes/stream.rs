@@ -47,7 +47,7 @@ const SHORT_PAUSE: Duration = Duration::from_millis(5);
 /// when it is sent.
 const POLL_RECORDS: usize = 512;
 
-/// The facts that a stream needs from the start of the task.
+/// The replication connection and the server facts that startup passes to the stream.
 pub(crate) struct Opening {
     pub(crate) session: Session,
     pub(crate) protocol: Protocol,
@@ -87,7 +87,7 @@ pub(crate) struct Stream {
     /// Whether the stored state has been compared with the catalog. Snapshot jobs wait for that,
     /// because the tables may have changed.
     is_surveyed: bool,
-    /// The next transaction commits here or later.
+    /// A lower bound for the commit LSN of the next transaction.
     next_commit: Lsn,
     barrier: Option<Barrier>,
     stored: Reached,
@@ -196,7 +196,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes events until there are records, or something is due before the next transaction.
+    /// Processes messages until there are records to return, or until a catalog check or a snapshot
+    /// chunk must be applied before the next transaction.
     async fn take_events(
         &mut self,
         deadline: Instant,
@@ -432,7 +433,7 @@ impl Stream {
         !self.is_snapshot_stored
     }
 
-    /// Lets the server discard what a stored offset covers.
+    /// Confirms a stored offset to the server, which may then remove the WAL before it.
     pub(crate) fn committed(&mut self, stored: &StoredOffset) {
         self.stored = self.stored.max((stored.lsn, stored.partial));
         self.is_snapshot_stored |= stored.state == State::Streaming;

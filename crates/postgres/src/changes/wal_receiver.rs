@@ -132,8 +132,8 @@ struct Pump {
     settings: Arc<Settings>,
     heard: Instant,
     batch: Batch,
-    /// Whether the last message was a keepalive that requested no reply. The server has then sent
-    /// everything, and does not wait for this connection when it shuts down.
+    /// Whether the last message was a keepalive that requested no reply. In that state the server
+    /// has no unsent WAL, so this connection cannot delay its shutdown.
     is_caught_up: bool,
 }
 
@@ -205,8 +205,8 @@ impl Pump {
         }
     }
 
-    /// Ends the stream if the server is shutting down (rule R8). The server would otherwise wait
-    /// until everything is confirmed, which lasts for as long as the log is full.
+    /// Ends the stream if the server is shutting down (rule R8). A shutdown waits until all sent
+    /// WAL is confirmed, and the task cannot confirm it while Highwater's log accepts no records.
     async fn check_shutdown(&mut self) -> Result<(), ConnectorError> {
         if self.batch.is_full() {
             // The server's requests for an answer are not being read.

@@ -1,4 +1,4 @@
-//! The replication connection: authentication and framing. Uses only the settings.
+//! The replication connection, with its authentication and message framing.
 
 pub(crate) mod auth;
 pub(crate) mod byte_reader;

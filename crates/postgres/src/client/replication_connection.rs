@@ -35,10 +35,12 @@ pub(crate) const SESSION_SETTINGS: [(&str, &str); 13] = [
     ("idle_in_transaction_session_timeout", "0"),
 ];
 
-/// Pins the settings that not every release knows, and the locale of `money`.
+/// SQL that sets the session parameters which only some server releases have, and the locale of
+/// `money`.
 ///
-/// The server stores `money` as a count of the smallest unit. Locale `C` prints it with two fraction
-/// digits, so a locale with another number of them must stay, or the amounts would change.
+/// The server stores `money` as a count of the smallest unit, and locale `C` prints two fraction
+/// digits. A locale with another number of fraction digits is kept, because `C` would change the
+/// amounts.
 pub(crate) const PREPARE: &str = "
     SELECT set_config(name, '0', false) FROM unnest('{idle_session_timeout,transaction_timeout}'::text[]) name
     WHERE current_setting(name, true) IS NOT NULL

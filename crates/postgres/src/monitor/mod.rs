@@ -28,7 +28,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The minimum pause between two checks, even if the stream requests one.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// The results of the checks so far.
+/// The state that the background checks share with the task.
 #[derive(Debug, Default)]
 struct Shared {
     /// The slot's WAL retention; `None` if the slot does not exist.

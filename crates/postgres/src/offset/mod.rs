@@ -120,7 +120,7 @@ pub(crate) struct StoredOffset {
     pub(crate) timeline: Option<u32>,
     /// The slot's database.
     pub(crate) database: Option<String>,
-    /// Whether the server was a standby, which can change its timeline while it is read.
+    /// Whether the position was read from a standby, whose timeline can change during streaming.
     pub(crate) is_standby: bool,
     /// The text of the field `publication`. An operator removes it to accept the publication as it is.
     pub(crate) publication: Option<String>,

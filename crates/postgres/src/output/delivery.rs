@@ -43,7 +43,8 @@ impl Stamp {
     }
 }
 
-/// Everything that turns rows into records with positions. The snapshot passes it on to the stream.
+/// The record builder, the table state and the current position. The first snapshot uses it, and
+/// then passes it to the stream.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     pub(crate) output: Output,

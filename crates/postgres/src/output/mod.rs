@@ -75,7 +75,7 @@ pub(crate) fn format(settings: &Settings) -> Format {
     }
 }
 
-/// Builds one task's records. The snapshot passes it on to the stream.
+/// Builds the records of one task.
 #[derive(Debug)]
 pub(crate) struct Output {
     /// The table versions, the topics, and the records of the newest event.
@@ -252,5 +252,5 @@ impl Output {
     }
 }
 
-/// An operation with its rows, or the reason that it has none.
+/// An operation with its row images, or the reason that they cannot be decoded.
 pub(crate) type Event<'a> = Result<Op<'a, Image<'a>>, RowError>;

@@ -28,7 +28,8 @@ pub(crate) enum RowError {
 }
 
 impl RowError {
-    /// Returns the cause for a gap record, whose readers may not be allowed to see column values.
+    /// Returns the cause without column values, because readers of gap records may not be allowed
+    /// to see them.
     pub(crate) fn without_values(&self) -> String {
         match self {
             Self::Value(ValueError::Unrepresentable(column, _)) => {

@@ -26,7 +26,8 @@ pub(super) enum Defect {
     StoredColumn,
 }
 
-/// Returns the generated columns in a table's replica identity that restrict publishing.
+/// Returns the generated columns in a table's replica identity. From PostgreSQL 18 on, UPDATE and
+/// DELETE fail unless these are published.
 fn generated<'a>(inventory: &Inventory, table: &'a Table) -> impl Iterator<Item = &'a Attribute> {
     let is_restricted = inventory.version >= 180_000 && !table.partitioned;
     table.columns.iter().filter(move |column| {

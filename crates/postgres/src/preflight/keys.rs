@@ -204,7 +204,7 @@ pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> V
     rules.unmatched(&names).into_iter().map(finding).collect()
 }
 
-/// Reports column rules and a signal table that would not do what they are meant to.
+/// Reports column rules and signal table settings that cannot take effect.
 pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let lacks_key = |table: &&Table| {
         let is_sent = |column: &Attribute| table.identity_columns.contains(&column.name);

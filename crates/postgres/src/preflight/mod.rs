@@ -53,7 +53,7 @@ pub(crate) struct WalSenders {
 /// Checks that the server can serve a start that creates `new_slots` slots.
 ///
 /// # Errors
-/// The first setting that prevents it.
+/// The error for the first server setting that prevents the start.
 pub(crate) fn check_server(
     settings: &Settings,
     capacity: &Capacity,
@@ -139,8 +139,9 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
     feedback.into_iter().chain(overtaking).collect()
 }
 
-/// Checks the tables and the publication, and plans what to do with the latter. `is_first` is true
-/// if nothing is stored yet. Later, a table that cannot be added only causes a warning.
+/// Checks the tables and the publication, and plans how to create or extend the publication. A
+/// table that cannot be published is an error at the first start (`is_first`), and a warning
+/// afterwards.
 ///
 /// # Errors
 /// The first problem, with the tables that have it.
@@ -229,7 +230,8 @@ fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), Conne
     Ok(())
 }
 
-/// Returns the error for a publication that was dropped. The server looks it up as of each change.
+/// Returns the error for a dropped publication. Recreating it does not help, because the server
+/// decodes each change with the catalog as of that change.
 pub(crate) fn publication_gone(settings: &Settings, how: &str) -> ConnectorError {
     let name = &settings.publication;
     let what = format!(

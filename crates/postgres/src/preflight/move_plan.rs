@@ -115,8 +115,8 @@ fn redelivery(to: &StoredOffset) -> RedeliveryFilter {
     })
 }
 
-/// Plans a new start. If `owner` proves that the slot is this connector's, an intent is stored, which
-/// makes the next start replace the slot (rule P3).
+/// Plans starting over. If `owner` proves that the slot is this connector's, the new offset has the
+/// state `intent`, so that the next start replaces the slot (rule P3).
 fn start_over(
     settings: &Settings,
     owner: Option<&StoredOffset>,

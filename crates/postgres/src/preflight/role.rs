@@ -1,6 +1,6 @@
 //! Finds the privileges that the connector's user lacks, without trying to use them.
 //!
-//! A start learns of one at a time, from the server's errors.
+//! A task's start would report only the first missing privilege, so the doctor lists them all.
 
 use std::collections::BTreeSet;
 

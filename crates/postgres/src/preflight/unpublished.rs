@@ -17,7 +17,8 @@ enum Obstacle {
     Unlogged,
     /// The publication sends its changes under the name of a table that is not captured.
     Renamed,
-    /// The configuration, or a standby, leaves the publication to an administrator.
+    /// The connector does not alter the publication, because of its settings or because the server
+    /// is a standby.
     Administered,
     Identity(Defect),
     NotOwned,
@@ -48,8 +49,9 @@ fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option
     })
 }
 
-/// Returns the captured tables that the connector cannot publish, with their ancestors. An unlogged
-/// table is not among them: it is published once it is logged.
+/// Returns the OIDs of the captured tables that the connector cannot publish, and of the
+/// partitioned tables above them. Unlogged tables are left out, because they are published once
+/// they are logged.
 pub(crate) fn blocked(settings: &Settings, inventory: &Inventory) -> HashSet<u32> {
     let is_blocked = |table: &&Table| {
         obstacle(settings, inventory, table).is_some_and(|it| it != Obstacle::Unlogged)

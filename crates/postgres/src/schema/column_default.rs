@@ -8,8 +8,8 @@ use super::column_type::ColumnFacts;
 
 /// Returns the text of a column's default, if Debezium puts one into the schema.
 ///
-/// Debezium takes a literal's text. For a function call it takes a constant of the type, so a
-/// `serial` column has the default 0. It leaves out what it cannot evaluate.
+/// For a literal, Debezium uses its text. For a function call it uses a fixed value of the column's
+/// type, so a `serial` column has the default 0. Other expressions give no default.
 pub(super) fn default_text(facts: &ColumnFacts) -> Option<String> {
     let expression = facts.default.as_deref()?;
     let kind = facts.logical_type();

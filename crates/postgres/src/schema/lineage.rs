@@ -1,4 +1,4 @@
-//! The other tables whose rules reach a table (rule R10).
+//! The parents and former parents whose exclusions and masks apply to a table (rule R10).
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -15,8 +15,8 @@ pub(crate) struct Lineage {
     pub(crate) ancestors: Vec<TableName>,
     /// The tables that it inherits from, by OID. Only their exclusions and masks apply.
     pub(crate) inherited: BTreeMap<u32, TableName>,
-    /// Further tables whose column exclusions and masks apply: its former parents, and the partitions
-    /// whose rows carry its name.
+    /// Further tables whose column exclusions and masks apply: its former parents, and its
+    /// partitions if they are published under its name.
     pub(crate) related: BTreeSet<TableName>,
 }
 

@@ -87,8 +87,9 @@ pub(crate) struct Table {
     pub(crate) row_key: Vec<usize>,
     /// For each column, whether it is in the replica identity and so has a value in a key tuple.
     identity: Vec<bool>,
-    /// Whether the server may send a key tuple as a whole old row. It does so for a partition whose
-    /// replica identity is narrower than that of the root under which it is published.
+    /// Whether the server may label an old row as complete although it has only the key columns.
+    /// That happens for a partition whose replica identity has fewer columns than that of the root
+    /// under which it is published.
     pub(crate) has_narrow_partition: bool,
     /// The indexes and scales of `money` columns whose text is in the database's own locale.
     pub(crate) local_money: Vec<(usize, i32)>,
@@ -191,7 +192,8 @@ impl Table {
         shown.filter_map(|(index, (sent, _))| Some((index, *enums.get(&sent.type_oid)?))).collect()
     }
 
-    /// Returns a schema that a change fits, given which of its columns hold a NULL.
+    /// Returns the schema for a change: the table's own, or one without required columns if
+    /// `is_null` reports a NULL in a required column.
     #[inline]
     pub(crate) fn schema_for(&self, is_null: impl Fn(usize) -> bool) -> &TableSchema {
         match self.required.iter().any(|index| is_null(*index)) {

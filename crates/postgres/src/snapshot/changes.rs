@@ -20,7 +20,7 @@ const RECENT_COMMITS: usize = 65_536;
 /// The memory for the changes of the table that is being read.
 const LOG_BYTES: usize = 32 << 20;
 
-/// The changes that a running snapshot must know about.
+/// The streamed changes of the table that is being read, and the ids of recent transactions.
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
     /// The transactions that were streamed last, whatever they changed.
@@ -34,7 +34,8 @@ pub(crate) struct ChangeLog {
     bytes: usize,
     /// The last commit during which `changes` grew too large and was cleared.
     overflow: Option<Commit>,
-    /// The last snapshot that was applied. Later ones contain everything that it does.
+    /// The transaction snapshot of the last chunk. Changes that it contains need not be logged,
+    /// because later chunks contain them too.
     seen: Option<Visibility>,
 }
 
@@ -102,8 +103,8 @@ impl ChangeLog {
         has_overflowed
     }
 
-    /// Returns one of a table's `writers` that the query did not see, and that may have been streamed
-    /// before the log began.
+    /// Returns one of a table's `writers` whose changes are in neither the query's result nor this
+    /// log, although the stream may have delivered them.
     pub(super) fn missed_writer(&self, writers: &[u32], visibility: &Visibility) -> Option<u32> {
         let is_logged = |xid: u32| self.changes.iter().any(|(commit, ..)| commit.xid == xid);
         let may_be_streamed = |xid: &u32| {

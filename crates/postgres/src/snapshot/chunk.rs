@@ -1,4 +1,4 @@
-//! Reads one chunk of a table as of now, and places it in the WAL.
+//! Reads one chunk of a table, and finds the WAL position at which its rows are current.
 
 use std::sync::Arc;
 

@@ -43,7 +43,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(2);
 /// The time for which a requested table may be unknown before its job fails.
 const TABLE_WAIT: Duration = Duration::from_secs(60);
 
-/// The objects that one step works with.
+/// The parts of the stream that a snapshot step reads and changes.
 pub(crate) struct StepContext<'a> {
     pub(crate) delivery: &'a mut Delivery,
     pub(crate) changes: &'a mut ChangeLog,
@@ -59,7 +59,8 @@ enum Step {
     Reading(Background<Result<Chunk, ConnectorError>>),
     Due(Box<Chunk>),
     Copying(Box<(Table, Stamp)>, mpsc::Receiver<Batch>, Background<()>),
-    /// The search for vanished keys starts next.
+    /// All rows are delivered. The next step searches the topic for keys that the table no longer
+    /// has.
     Sweep(Box<Table>, (Lsn, Generation)),
     Deleting(Box<Table>, mpsc::Receiver<Vanished>, Background<()>),
 }
@@ -72,10 +73,11 @@ struct Active {
     started: Instant,
     /// Whether the table turned out to have no sorted key.
     is_unordered: bool,
-    /// Whether every transaction from before the change log began is known to be visible to
-    /// queries.
+    /// Whether queries are known to see every transaction that was streamed before the job began to
+    /// record the table's changes.
     is_verified: bool,
-    /// The writers that must end first. Their rows may predate the table's publication.
+    /// The transactions that must end before the job begins. They may have written rows before the
+    /// table was published, and the stream does not send such rows.
     blockers: Option<Vec<u32>>,
     chunk_rows: usize,
     /// The rows of an unordered table so far.

@@ -88,7 +88,7 @@ pub(crate) struct StartInputs<'a> {
 pub(crate) enum Action {
     /// Create the slot and start from the beginning.
     Begin,
-    /// Drop the slot, which nothing depends on, then recreate it and start from the beginning.
+    /// Drop the existing slot, create it again, and start with a snapshot.
     DropAndBegin,
     /// Adopt an existing slot and resume from its confirmed position.
     Adopt(Lsn),
@@ -313,7 +313,7 @@ fn resume(
 }
 
 /// Returns the error for a stored position before the slot's confirmed position. PostgreSQL would
-/// silently start at the confirmed position instead (case P39).
+/// silently start at the confirmed position, and skip the changes in between.
 fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
     refusal(
         code::BEHIND,

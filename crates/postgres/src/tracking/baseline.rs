@@ -16,7 +16,8 @@ use crate::preflight::publication_gone;
 const INTERRUPTED: &str = "interrupted";
 
 impl Tracker {
-    /// Takes the tables of `inventory` as the state to compare later ones with.
+    /// Stores the tables of `inventory` as the initial state, with which later inventories are
+    /// compared.
     pub(crate) fn take_baseline(&mut self, inventory: &Inventory, empty: &HashSet<u32>) {
         for table in inventory.captured() {
             self.track(inventory, table, empty);
@@ -34,7 +35,8 @@ impl Tracker {
         );
     }
 
-    /// Treats the publication as if it had always been as it is now.
+    /// Stores the publication's current state without comparing it, so that earlier changes to it
+    /// cause no snapshot.
     pub(crate) fn accept_publication(&mut self, inventory: &Inventory) {
         self.offset.publication = inventory.publication.as_ref().map(|it| it.row.clone());
         self.header_mut().publication = PublicationState::of(inventory);
@@ -94,8 +96,9 @@ impl Tracker {
         }
     }
 
-    /// Forgets the tables that a changed configuration leaves out. The stream passes their changes from
-    /// now on, so they must be read again even if they return before the next comparison.
+    /// Removes the state of the tables that a changed configuration excludes. Their changes are
+    /// skipped from now on, so they need a snapshot if they are captured again, even before the
+    /// next comparison.
     pub(crate) fn forget_excluded(&mut self) {
         if self.header.fingerprint == self.settings.fingerprint {
             return;
@@ -125,8 +128,9 @@ impl Tracker {
         self.change_snapshots(name, |it| it.first = Some(FirstSnapshot::default()));
     }
 
-    /// Returns the tables that no earlier run can have delivered: those that were just `published`,
-    /// and those that a changed configuration captures. They can be read before their changes.
+    /// Returns the newly captured tables: those that this start has `published`, and those that a
+    /// changed configuration selects. No change of theirs was delivered, so they can be read before
+    /// streaming resumes.
     pub(crate) fn joining(
         &self,
         inventory: &Inventory,
@@ -145,7 +149,8 @@ impl Tracker {
         inventory.outputs().filter(is_joining).map(|table| table.name.clone()).collect()
     }
 
-    /// Tracks joining tables, with their partitions, and queues their snapshots.
+    /// Adds newly captured tables and their partitions to the state, and queues their first
+    /// snapshots.
     pub(crate) fn join(
         &mut self,
         inventory: &Inventory,

@@ -30,11 +30,13 @@ const UNPUBLISHED: &str =
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) inventory: Inventory,
-    /// The inventory contains no commit from this position on.
+    /// The WAL position that the stream must reach before the survey is applied. Every commit in
+    /// the inventory precedes it.
     pub(crate) barrier: Lsn,
-    /// Tables that still have a row from before the last comparison.
+    /// The tables with a new data file that still have a row from before the last comparison. Their
+    /// values were not rewritten.
     pub(crate) preserved: HashSet<u32>,
-    /// New tables and tables with a new file that are empty.
+    /// The empty tables among those that are new, or have a new data file or parent.
     pub(crate) empty: HashSet<u32>,
     /// The new partitions that have no row from before they were attached.
     pub(crate) attached: HashMap<u32, AttachedRows>,
@@ -390,7 +392,8 @@ impl Comparer<'_> {
             && is_covered
     }
 
-    /// Returns true if a catalog row that covers a table is older than the last comparison.
+    /// Returns true if the publication entry that covers a table existed before the last
+    /// comparison.
     fn has_old_path(&self, table: &Table) -> bool {
         let (then, now) =
             (self.tracker.horizon.unwrap_or_default(), self.survey.inventory.visibility.horizon);
@@ -459,8 +462,8 @@ impl Comparer<'_> {
         self.lose(output, format!("{} {cause}", old.name), kind)
     }
 
-    /// Reports that consumers have rows under `name` that may no longer be there. `kind` applies if
-    /// the name no longer means a captured table.
+    /// Reports that consumers may have rows under `name` that the source no longer has. `kind` is
+    /// used if no captured table has that name any more.
     fn lose(
         &mut self,
         name: &TableName,

@@ -46,7 +46,7 @@ pub(crate) type StoredRecords = journal::StoredRecords<Entry>;
 #[derive(Debug)]
 pub(crate) struct Tracker {
     settings: Arc<Settings>,
-    /// The offset's fields. Changes reach positions at the next flush.
+    /// The fields of the offset. Positions include a change to them only after the next flush.
     pub(crate) offset: StoredOffset,
     horizon: Option<Horizon>,
     header: Header,
@@ -58,7 +58,8 @@ pub(crate) struct Tracker {
     /// The snapshots that run while changes flow.
     pub(crate) jobs: Jobs<TableName, JobCursor>,
     changed: BTreeSet<EntryId>,
-    /// The last commit in which the stream described each table for a row.
+    /// For each table, the last transaction in which the stream sent its Relation message and a
+    /// row.
     written: BTreeMap<u32, Commit>,
     journal: Journal<EntryId>,
     /// The last sequence number that a stored offset covers.
@@ -248,8 +249,9 @@ impl Tracker {
         !self.changed.is_empty() || self.jobs.has_changes()
     }
 
-    /// Appends the records of all changes. They carry the position at `at` with the earlier state;
-    /// the caller must give the new [`position`](Self::position) to the record that ends the batch.
+    /// Appends a state record for each changed entry. These records carry the position `at` with
+    /// the previous state. The caller must give the last record the new
+    /// [`position`](Self::position), which makes all of them count.
     pub(crate) fn flush(&mut self, at: Reached, generation: Generation, out: &mut Vec<SourceItem>) {
         let position = self.position(at);
         let record = |key, value| {

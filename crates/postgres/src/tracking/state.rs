@@ -63,7 +63,8 @@ impl PublicationState {
 pub(crate) struct ColumnState {
     pub(crate) number: i16,
     pub(crate) name: String,
-    /// The name that the table's newest records may still use.
+    /// The column's name before its last rename. It identifies the column in descriptions from
+    /// release 0.2.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,
     pub(crate) type_oid: u32,
@@ -108,21 +109,24 @@ pub(crate) struct UsedLabel {
 #[serde(default)]
 pub(crate) struct TableState {
     pub(crate) name: TableName,
-    /// The name that its records carry.
+    /// The table name in its records: its own, or that of the partitioned table under which it is
+    /// published. `None` if it is not published.
     pub(crate) output: Option<TableName>,
     pub(crate) is_partitioned: bool,
-    /// The partitioned tables above it, each with the transaction that attached the one below.
+    /// The partitioned tables above it, nearest first. Each comes with the id of the transaction
+    /// that attached its child.
     pub(crate) ancestors: Vec<(TableName, u32)>,
     /// The ways in which the publication covers the table; see
     /// [`Published::paths`](crate::inventory::Published::paths). Empty while the table is not
     /// published.
     pub(crate) paths: Vec<String>,
     pub(crate) column_list: Option<Vec<i16>>,
-    /// Whether it can neither become unlogged nor be truncated without an event.
+    /// Whether the publication lists the table itself. PostgreSQL then rejects `SET UNLOGGED`, and
+    /// sends every `TRUNCATE`.
     pub(crate) is_guarded: bool,
     pub(crate) file: u32,
     pub(crate) toast: u32,
-    /// Whether it is known to have had no row since its file was created.
+    /// Whether the table is known to have been empty ever since its data file was created.
     pub(crate) is_empty: bool,
     pub(crate) columns: Vec<ColumnState>,
     pub(crate) last_column: i16,
@@ -257,11 +261,11 @@ impl TableState {
 pub(crate) struct Snapshots {
     /// The snapshot that precedes the table's changes.
     pub(crate) first: Option<FirstSnapshot>,
-    /// Whether consumers keep the rows of a table that no longer has the name.
+    /// Whether consumers still have rows under this name from a table that was dropped or renamed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_leftovers: bool,
-    /// The current and former children of the parent table with this name. They have no state entry
-    /// of their own, because release 0.2.0 rejects entries of another kind.
+    /// The current and former children of the parent table with this name. They are stored in this
+    /// entry because release 0.2.0 rejects unknown kinds of entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) family: Option<Family>,
 }
@@ -275,7 +279,8 @@ pub(crate) struct Range {
     pub(crate) point: Lsn,
 }
 
-/// The progress of a first snapshot. Each interruption starts another range, at a later point.
+/// The progress of a table's first snapshot. After an interruption, the remaining keys are read as
+/// of a later WAL position, and form another range.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FirstSnapshot {
