@@ -12,13 +12,13 @@ use highwater_connector::{
 
 use crate::catalog::Catalog;
 use crate::monitor::doctor;
-use crate::monitor::drop_slot;
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
-use crate::preflight::move_plan;
+use crate::preflight::drop_slot;
 use crate::preflight::offset_edit;
 use crate::settings::{self, Settings, definition, fingerprint};
 use crate::snapshot::request;
+use crate::startup::move_plan;
 use crate::startup::{self, Connections, forms_unstated};
 use crate::task::PostgresTask;
 

@@ -18,10 +18,10 @@ use crate::name::TableName;
 use crate::offset::StoredOffset;
 use crate::offset::xid::Visibility;
 use crate::pgoutput::{Decoder, cut_row};
+use crate::preflight::timeline;
 use crate::settings::filter::Filter;
 use crate::settings::{Settings, definition};
 use crate::snapshot::copy_text;
-use crate::startup::timeline;
 use crate::tracking::{StoredRecords, Tracker};
 
 /// A fuzz target's name and function.
@@ -149,7 +149,7 @@ fn name(input: &[u8]) {
 }
 
 fn condition(input: &[u8]) {
-    let _ = crate::snapshot::condition::check_quoting(&String::from_utf8_lossy(input));
+    let _ = crate::settings::condition::check_quoting(&String::from_utf8_lossy(input));
 }
 
 /// Loads table state. The first input line is an offset, and each further line a value of the state

@@ -5,20 +5,21 @@
 //! position from which a restart continues. A position is confirmed to the server only after it is
 //! stored. If the stored position and the slot disagree, the start fails and reports both.
 //!
-//! The modules, along the flow of data:
+//! The modules, from the source's facts to the running task. Each uses only those above it.
 //!
-//! - `settings`: the configuration, under Debezium's names, and the table filter.
-//! - `preflight`: decides without I/O whether a publication or an offset edit is safe.
-//! - `client`, `catalog`: the replication connection, and queries on an ordinary one.
-//! - `inventory`: the tables and the publication as of one moment.
-//! - `schema`: types, keys and table descriptions.
 //! - `offset`: WAL positions, transaction ids and the stored offset.
-//! - `startup`: decides whether the slot can be resumed, and opens it.
-//! - `changes`: receives the WAL stream, decodes [`pgoutput`] and counts events.
-//! - `snapshot`: reads tables, before their changes or while changes flow.
+//! - `client`: the replication connection.
+//! - `settings`: the configuration, under Debezium's names, and the table filter.
+//! - `schema`: types, keys, partition bounds and ids.
+//! - `inventory`: the tables and the publication as of one moment.
+//! - `preflight`: decides whether a start, a publication or an offset edit is safe.
 //! - `tracking`: the stored state of each table, and changes that have no row events.
-//! - `output`: presents rows to `highwater_cdc`, which builds the records.
-//! - `monitor`: periodic checks while streaming, the doctor, and dropping a slot.
+//! - `catalog`: queries on an ordinary connection.
+//! - `output`: describes tables and presents rows to `highwater_cdc`, which builds the records.
+//! - `snapshot`: reads tables, before their changes or while changes flow.
+//! - `monitor`: periodic checks while streaming, and the doctor.
+//! - `changes`: receives the WAL stream, decodes [`pgoutput`] and counts events.
+//! - `startup`: opens the slot and starts the snapshot or the stream.
 //! - [`PostgresConnector`]: the interface to the worker.
 //!
 //! ```

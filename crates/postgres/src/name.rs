@@ -95,6 +95,11 @@ pub(crate) fn quoted(name: &str) -> String {
     Engine::Postgres.quoted(name)
 }
 
+/// Returns `schema.table` for a table and for the partitioned tables above it, nearest first.
+pub(crate) fn rule_names(name: &TableName, ancestors: &[TableName]) -> Vec<String> {
+    [name].into_iter().chain(ancestors).map(TableName::plain).collect()
+}
+
 /// Joins names for a message. Only the first ten are named.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a TableName>) -> String {
     let mut names = names.into_iter();

@@ -19,7 +19,7 @@ use crate::preflight::row_security;
 use crate::schema::column_type::{json_type, type_id};
 use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
 use crate::schema::table_schema::TableFacts;
-use crate::snapshot::condition::mentions;
+use crate::settings::condition::mentions;
 
 /// A table to read.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::Catalog;
 use crate::error::unreadable;
-use crate::monitor::retained_wal::WalRetention;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::Visibility;
+use crate::preflight::retained_wal::WalRetention;
 use crate::preflight::role::Role;
+use crate::preflight::start_decision::Slot;
 use crate::preflight::{Capacity, WalSenders};
-use crate::startup::start_decision::Slot;
 
 /// The pause between two checks of the flushed WAL position.
 const FLUSH_PAUSE: Duration = Duration::from_millis(20);

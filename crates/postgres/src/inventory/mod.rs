@@ -9,10 +9,10 @@ use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use sha2::{Digest as _, Sha256};
 
-use crate::name::TableName;
+use crate::name::{TableName, rule_names};
 use crate::offset::xid::Visibility;
 use crate::pgoutput::ReplicaIdentity;
-use crate::schema::lineage::{Families, Lineage, rule_names};
+use crate::schema::lineage::{Families, Lineage};
 use crate::schema::partition::Place;
 use crate::settings::filter::{Filter, LeftOut};
 pub(crate) use publication::{Member, Publication, Published};

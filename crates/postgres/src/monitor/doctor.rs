@@ -4,11 +4,11 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severit
 
 use crate::catalog::Catalog;
 use crate::error::code;
-use crate::monitor::retained_wal::WalRetention;
 use crate::preflight::plan::Plan;
+use crate::preflight::retained_wal::WalRetention;
+use crate::preflight::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::preflight::{self, WalSenders, role};
 use crate::settings::{Adopt, Settings};
-use crate::startup::start_decision::{Slot, invalidation, slot_without_offset};
 
 /// Checks a connector's database and returns the findings.
 ///

@@ -2,8 +2,6 @@
 //! doctor's checks. Each check opens its own connection, so none stays open.
 
 pub(crate) mod doctor;
-pub(crate) mod drop_slot;
-pub(crate) mod retained_wal;
 pub(crate) mod survey;
 
 use std::sync::Arc;
@@ -17,10 +15,10 @@ use tokio::time::{Instant, timeout};
 use crate::catalog::Catalog;
 use crate::preflight;
 use crate::preflight::plan::{Plan, plan};
+use crate::preflight::retained_wal::{SlotLocation, WalRetention};
 use crate::settings::Settings;
 use crate::snapshot::Background;
 use crate::tracking::compare::{Files, Survey};
-use retained_wal::{SlotLocation, WalRetention};
 
 /// The limit on one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);

@@ -14,11 +14,10 @@ use highwater_connector::{ConnectorError, SourceItem, TableDescription};
 
 use super::delivery::{Delivery, Stamp};
 use crate::catalog::rows::{Layout, Target};
-use crate::name::TableName;
+use crate::name::{TableName, rule_names};
 use crate::offset::xid::{Commit, Visibility};
 use crate::schema::column_type::has_same_text;
 use crate::schema::identity::{column_id, dropped_ids, root_of, unproven_id};
-use crate::schema::lineage::rule_names;
 use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, restricting};
 
 const HIDDEN_COLUMNS: &str = "hidden columns";

@@ -15,9 +15,9 @@ use super::now_us;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
-use crate::schema::checked::{CheckedColumns, number_released};
 use crate::schema::identity::dropped_ids;
 use crate::schema::table_schema::TableFacts;
+use crate::tracking::checked::{CheckedColumns, number_released};
 use crate::tracking::state::TableState;
 
 /// The order in which consumers receive the changes of one check.

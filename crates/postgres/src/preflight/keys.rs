@@ -7,9 +7,8 @@ use highwater_connector::{Finding, Severity};
 use super::identity::PUBLISH_GENERATED;
 use crate::error::code;
 use crate::inventory::{Attribute, Inventory, Table};
-use crate::name::{list, quoted};
+use crate::name::{list, quoted, rule_names};
 use crate::pgoutput::ReplicaIdentity;
-use crate::schema::lineage::rule_names;
 use crate::settings::Settings;
 
 /// Returns a finding for each table whose old rows lack columns that a consumer needs.

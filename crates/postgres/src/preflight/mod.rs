@@ -1,16 +1,19 @@
-//! The checks before a publication is created or altered. No I/O.
+//! Decides whether a start, a publication, an offset edit or dropping a slot is safe. No I/O.
 //!
 //! Publishing a table without a replica identity makes the application's UPDATE and DELETE fail, so
 //! such a table is never published (rule R8).
 
+pub(crate) mod drop_slot;
 pub(crate) mod identity;
 mod keys;
 pub(crate) mod lineage;
-pub(crate) mod move_plan;
 pub(crate) mod offset_edit;
 pub(crate) mod plan;
+pub(crate) mod retained_wal;
 pub(crate) mod role;
 pub(crate) mod row_security;
+pub(crate) mod start_decision;
+pub(crate) mod timeline;
 pub(crate) mod unpublished;
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity};

@@ -6,7 +6,7 @@ use crate::error::begin_again;
 use crate::offset::debezium::{self, is_debeziums};
 use crate::offset::lsn::Lsn;
 use crate::offset::{self, State, StoredOffset};
-use crate::startup::start_decision::{Server, Slot, same_history, usable};
+use crate::preflight::start_decision::{Server, Slot, same_history, usable};
 
 /// The cause and the remedy of a rejected edit.
 type EditRejection = (String, String);

@@ -20,11 +20,6 @@ pub(crate) struct Lineage {
     pub(crate) related: BTreeSet<TableName>,
 }
 
-/// Returns `schema.table` for a table and for the partitioned tables above it, nearest first.
-pub(crate) fn rule_names(name: &TableName, ancestors: &[TableName]) -> Vec<String> {
-    [name].into_iter().chain(ancestors).map(TableName::plain).collect()
-}
-
 /// A parent table that an exclusion or a mask names, with the tables that are or were below it.
 ///
 /// The catalog forgets the parent of a detached or dropped partition, whose rows must stay hidden.

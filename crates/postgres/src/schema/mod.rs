@@ -1,13 +1,11 @@
 //! Column types, defaults and keys in the change model's terms, and the ids of tables and columns. No I/O.
 
-pub(crate) mod checked;
 mod column_default;
 pub(crate) mod column_type;
 pub(crate) mod identity;
 pub(crate) mod key_order;
 pub(crate) mod labels;
 pub(crate) mod lineage;
-mod numbering;
 pub(crate) mod partition;
 pub(crate) mod relation;
 pub(crate) mod table_schema;

@@ -12,9 +12,9 @@ use super::column_type::{ColumnFacts, MONEY, source_text_type};
 use super::labels::EnumType;
 use super::partition::Place;
 use crate::error::code;
-use crate::name::TableName;
+use crate::name::{TableName, rule_names};
 use crate::pgoutput::{Relation, ReplicaIdentity};
-use crate::schema::lineage::{Lineage, rule_names};
+use crate::schema::lineage::Lineage;
 use crate::settings::{Settings, TypeModes};
 
 /// The catalog facts needed to build a table's records. `columns` and `key` are needed only for

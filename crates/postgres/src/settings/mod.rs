@@ -1,5 +1,6 @@
 //! Parses and validates the configuration, which uses Debezium's key names.
 
+pub(crate) mod condition;
 mod debezium;
 pub(crate) mod filter;
 mod keys;
@@ -20,12 +21,11 @@ use highwater_database::postgres::{SslMode, Tls};
 use sha2::{Digest as _, Sha256};
 
 use crate::error::code;
-use crate::name::TableName;
-use crate::schema::lineage::rule_names;
-use crate::settings::filter::Filter;
-use crate::snapshot::condition::check_quoting;
+use crate::name::{TableName, rule_names};
+use condition::check_quoting;
 pub use debezium::UNIMPLEMENTED_KEYS;
 pub(crate) use debezium::{DEFAULTS, TypeModes, problems};
+use filter::Filter;
 pub(crate) use keys::definition;
 
 static DIALECT: Dialect = Dialect {

@@ -9,7 +9,6 @@
 
 pub(crate) mod changes;
 mod chunk;
-pub(crate) mod condition;
 pub(crate) mod copy_text;
 pub(crate) mod first;
 pub(crate) mod incremental;

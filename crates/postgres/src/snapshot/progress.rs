@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_connector::Fact;
 
-use crate::monitor::retained_wal::{duration, grouped};
+use crate::preflight::retained_wal::{duration, grouped};
 
 /// The progress of a snapshot.
 #[derive(Clone, PartialEq, Debug, Default)]

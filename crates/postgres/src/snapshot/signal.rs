@@ -4,10 +4,9 @@ use highwater_cdc::debezium::Signal;
 use highwater_cdc::source::{CapturedTables, Command};
 use highwater_connector::OwnRecord;
 
-use crate::name::TableName;
+use crate::name::{TableName, rule_names};
 use crate::output::delivery::Delivery;
 use crate::pgoutput::{Cell, Tuple};
-use crate::schema::lineage::rule_names;
 use crate::settings::filter::Filter;
 use crate::tracking::Tracker;
 

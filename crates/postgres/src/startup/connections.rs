@@ -5,8 +5,8 @@ use highwater_connector::ConnectorError;
 use crate::catalog::Catalog;
 use crate::client::replication_connection::{QueryError, Session};
 use crate::error::{sqlstate, unreadable};
+use crate::preflight::start_decision::Server;
 use crate::settings::Settings;
-use crate::startup::start_decision::Server;
 
 /// The replication and catalog connections, and the server's identity.
 pub(crate) struct Connections {
@@ -51,11 +51,11 @@ async fn identify(session: &mut Session) -> Result<Server, ConnectorError> {
 async fn history(
     session: &mut Session,
     timeline: u32,
-) -> Result<Vec<crate::startup::timeline::TimelineSwitch>, ConnectorError> {
+) -> Result<Vec<crate::preflight::timeline::TimelineSwitch>, ConnectorError> {
     match session.query(&format!("TIMELINE_HISTORY {timeline}")).await {
         Ok(rows) => {
             let file = rows.into_iter().next().and_then(|row| row.into_iter().nth(1)).flatten();
-            Ok(crate::startup::timeline::parse(&file.unwrap_or_default()))
+            Ok(crate::preflight::timeline::parse(&file.unwrap_or_default()))
         }
         // Without the history file, a position on another timeline is rejected.
         Err(QueryError::Refused(error)) if error.sqlstate == sqlstate::UNDEFINED_FILE => {

@@ -5,10 +5,9 @@
 //! created before its intent is stored is orphaned by a crash (rule P3).
 
 mod connections;
+pub(crate) mod move_plan;
 mod slot;
-pub(crate) mod start_decision;
 mod stored;
-pub(crate) mod timeline;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,6 +27,7 @@ use crate::offset::{State, StoredOffset};
 use crate::output::Output;
 use crate::output::delivery::Delivery;
 use crate::output::revise::Revision;
+use crate::preflight::start_decision::{Action, Slot, StartInputs, decide, decide_or_replace};
 use crate::preflight::{self, Capacity, plan::Plan};
 use crate::settings::{Settings, SnapshotMode};
 use crate::snapshot::first::{self, Exported, FirstReader};
@@ -37,7 +37,6 @@ use crate::tracking::job::Job;
 pub(crate) use connections::Connections;
 use slot::{Export, Purpose};
 pub(crate) use slot::{drop_slot, released};
-use start_decision::{Action, Slot, StartInputs, decide, decide_or_replace};
 pub(crate) use stored::{forms_unstated, read};
 
 /// A started source.

@@ -11,8 +11,8 @@ use crate::client::replication_connection::{QueryError, TextRow};
 use crate::error::{code, drop_statement, sqlstate, unreadable};
 use crate::name::quoted;
 use crate::offset::lsn::Lsn;
+use crate::preflight::start_decision::Slot;
 use crate::settings::Settings;
-use crate::startup::start_decision::Slot;
 
 /// Maximum number of checks while waiting for a slot that is in use, usually by this connector's
 /// previous WAL sender.

@@ -2,15 +2,19 @@
 //!
 //! `state` defines what is stored, and `entry` its records. `compare` compares it with a new
 //! inventory, with the help of `values` and `follow`. `attribution` decides which table a relation of
-//! the stream belongs to, and `families` remembers the parents of partitions. No I/O.
+//! the stream belongs to, and `families` remembers the parents of partitions. `evidence` and
+//! `numbering` give ids to the stream's columns, and `checked` to the catalog's. No I/O.
 
 pub(crate) mod attribution;
 mod baseline;
+pub(crate) mod checked;
 pub(crate) mod compare;
 mod entry;
+pub(crate) mod evidence;
 mod families;
 mod follow;
 pub(crate) mod job;
+mod numbering;
 mod response;
 pub(crate) mod state;
 mod values;

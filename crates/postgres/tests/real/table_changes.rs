@@ -154,7 +154,7 @@ async fn partitions_that_leave_while_the_connector_is_stopped_deliver_their_chan
         .await;
         let changed: Vec<_> = rig
             .events()
-            .filter(|it| it.hw.lane.is_some())
+            .filter(|it| it.hw.lane.is_some() && it.op() != "ddl")
             .map(|it| it.value["after"]["id"].clone())
             .collect();
         assert_eq!(changed, [1, 3, 4], "{settings:?}");

@@ -14,9 +14,10 @@ use crate::offset::xid::{Commit, precedes};
 use crate::output::delivery::Delivery;
 use crate::output::describe::{Moment, Shape, Version, unproven_cause};
 use crate::pgoutput::{Cell, Relation, ReplicaIdentity, Tuple};
-use crate::schema::identity::{Evidence, dropped_ids, root_of};
+use crate::schema::identity::{dropped_ids, root_of};
 use crate::schema::relation::{flags_key, lacks_generated_key, observed};
 use crate::schema::table_schema::{Definition, Table, TableFacts};
+use crate::tracking::evidence::Evidence;
 use crate::tracking::state::{TableState, UsedLabel};
 
 /// The stored descriptions that bear on one event.

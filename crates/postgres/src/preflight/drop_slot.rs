@@ -4,7 +4,7 @@ use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::error::{code, drop_statement};
 use crate::offset::StoredOffset;
-use crate::startup::start_decision::{Server, Slot};
+use crate::preflight::start_decision::{Server, Slot};
 
 /// Checks that `slot` is the slot of the `stored` offset and is not in use.
 ///

@@ -4,11 +4,11 @@ use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::At;
 use highwater_connector::{Column, TableDescription};
 
-use super::column_type::{ColumnFacts, json_type, type_id};
-use super::identity::{column_id, unproven_id};
-use super::table_schema::TableFacts;
+use super::state::TableState;
 use crate::inventory::{Attribute, Inventory, Table};
-use crate::tracking::state::TableState;
+use crate::schema::column_type::{ColumnFacts, json_type, type_id};
+use crate::schema::identity::{column_id, unproven_id};
+use crate::schema::table_schema::TableFacts;
 
 /// The published columns of a table in an inventory.
 #[derive(Debug)]

@@ -8,13 +8,13 @@ use highwater_connector::{
 };
 
 use crate::error::{begin_again, drop_statement};
-use crate::monitor::drop_slot;
 use crate::offset::debezium::is_debeziums;
 use crate::offset::lsn::Lsn;
 use crate::offset::{State, StoredOffset};
+use crate::preflight::drop_slot;
 use crate::preflight::offset_edit;
+use crate::preflight::start_decision::{Server, Slot};
 use crate::settings::{Adopt, Settings, SnapshotMode};
-use crate::startup::start_decision::{Server, Slot};
 use crate::startup::{Connections, forms_unstated};
 
 /// Reads an offset that has a position in the WAL.

@@ -4,7 +4,7 @@ use highwater_connector::{CONNECTOR_NAME, Fact, Hold};
 
 use crate::error::drop_statement;
 use crate::offset::lsn::Lsn;
-use crate::startup::start_decision::invalidation;
+use crate::preflight::start_decision::invalidation;
 
 /// The WAL retention and lag of a replication slot, as the server reports them.
 #[derive(Clone, PartialEq, Debug, Default)]

@@ -1,0 +1,241 @@
+//! Gives ids to the columns of a Relation message (rule R9).
+//!
+//! The message has only names. The last catalog check, the previous description and the present
+//! catalog together decide which numbers its columns can have.
+
+use highwater_cdc::columns::ColumnName;
+use highwater_cdc::schema::At;
+use highwater_connector::TableDescription;
+
+use super::numbering::{Presence, Slot, candidates};
+use super::state::TableState;
+use crate::pgoutput::Relation;
+use crate::schema::identity::{RETURNED, column_id, ids, number_in, unproven_id};
+use crate::schema::relation::{RelationFacts, flags_key};
+use crate::schema::table_schema::CatalogColumn;
+
+/// The ids of a Relation message's columns.
+#[derive(Debug)]
+pub(crate) struct Identified {
+    pub(crate) columns: Vec<ColumnName>,
+    /// The numbers, in the root, of the columns that are proved dropped.
+    pub(crate) dropped: Vec<i16>,
+    /// The first column whose identity is not proved.
+    pub(crate) unproven: Option<String>,
+}
+
+/// Everything that is known about the columns of a Relation message.
+pub(crate) struct Evidence<'a> {
+    pub(crate) relation: &'a Relation,
+    /// The catalog, which is at least as new as the message.
+    pub(crate) facts: &'a RelationFacts,
+    /// The root of the table's partition tree, or the table itself.
+    pub(crate) root: u32,
+    /// The table as of the last catalog check, which is older than the message.
+    pub(crate) checked: Option<&'a TableState>,
+    /// The description that consumers last received.
+    pub(crate) previous: Option<&'a TableDescription>,
+    /// Whether all ids in `previous` were proved.
+    pub(crate) is_previous_proved: bool,
+    /// Whether the catalog's key is older than the last check, and is the replica identity.
+    pub(crate) is_key_settled: bool,
+    pub(crate) has_column_rules: bool,
+    pub(crate) at: At<'a>,
+}
+
+/// The assumptions under which columns are matched, from the strongest to the weakest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Assumption {
+    /// The publication has the same columns as before.
+    SamePublication,
+    /// Any column may have joined or left the publication.
+    AnyPublication,
+    /// The last check may be newer than the change, as it is after a takeover.
+    AnyTime,
+}
+
+impl Evidence<'_> {
+    pub(crate) fn identify(&self) -> Identified {
+        let assumptions =
+            [Assumption::SamePublication, Assumption::AnyPublication, Assumption::AnyTime];
+        let found = assumptions.into_iter().find_map(|assumption| self.candidates(assumption));
+        let Some(found) = found.filter(|_| !self.catalog().is_empty()) else {
+            return self.without_catalog();
+        };
+        let (mut columns, mut unproven, mut highest) = (Vec::new(), None, 0);
+        for (column, slots) in self.relation.columns.iter().zip(found) {
+            let possible: Vec<&CatalogColumn> =
+                slots.into_iter().map(|slot| &self.catalog()[slot]).collect();
+            let numbers = possible.iter().filter_map(|possible| self.root_number(possible));
+            highest = numbers.clone().fold(highest, i16::max);
+            let proved = numbers.clone().next().filter(|_| possible.len() == 1);
+            let mut may_be = Vec::new();
+            if proved.is_none() {
+                unproven.get_or_insert_with(|| column.name.clone());
+                // Keys are written to the log, so withholding one would stop the task.
+                let numbers = numbers.filter(|_| !self.is_key(&column.name));
+                may_be.extend(numbers.map(|number| column_id(self.root, number)));
+            }
+            let id = match proved {
+                Some(number) => self.proved_id(number),
+                None => self.guessed_id(&column.name, &possible),
+            };
+            let computed_from = possible.iter().flat_map(|possible| self.sources(possible));
+            columns.push(ColumnName {
+                id: Some(id),
+                name: column.name.clone(),
+                may_be,
+                computed_from: computed_from.collect(),
+            });
+        }
+        // A higher number may have been added after the change, and then appears in a later one.
+        let known = self.previous.into_iter().flat_map(ids);
+        highest = known.filter_map(|id| number_in(self.root, id)).fold(highest, i16::max);
+        let dropped = self.facts.table.dropped.iter().filter(|number| **number <= highest);
+        Identified { columns, dropped: dropped.copied().collect(), unproven }
+    }
+
+    fn catalog(&self) -> &[CatalogColumn] {
+        &self.facts.table.attributes
+    }
+
+    fn is_key(&self, name: &str) -> bool {
+        let is_flagged = self.relation.columns.iter().any(|it| it.key && it.name == name);
+        match flags_key(self.relation) {
+            true => is_flagged,
+            false => self.facts.key.iter().any(|key| key == name),
+        }
+    }
+
+    /// Returns the number that a column of the table has in the root.
+    fn root_number(&self, column: &CatalogColumn) -> Option<i16> {
+        let checked = self.checked.filter(|state| state.root(self.relation.oid) == self.root);
+        let stored = || checked?.column(column.number).map(|stored| stored.number_in_root());
+        column.root_number.or_else(stored)
+    }
+
+    /// Returns the ids of the columns that a generated column reads.
+    fn sources(&self, column: &CatalogColumn) -> Vec<String> {
+        let stored = self.checked.and_then(|state| state.column(column.number));
+        let is_read = |source: &&CatalogColumn| {
+            column.computed_from.contains(&source.number)
+                || stored.is_some_and(|stored| stored.computed_from.contains(&source.number))
+        };
+        let sources = self.catalog().iter().filter(is_read);
+        sources.filter_map(|source| Some(column_id(self.root, self.root_number(source)?))).collect()
+    }
+
+    fn candidates(&self, assumption: Assumption) -> Option<Vec<Vec<usize>>> {
+        let checked = self.checked.filter(|_| assumption != Assumption::AnyTime);
+        let previous = self.previous.filter(|_| self.is_previous_proved);
+        let described: Vec<i16> = previous
+            .and_then(|previous| {
+                let columns = previous.columns.iter();
+                columns.map(|column| number_in(self.root, column.id.as_ref()?)).collect()
+            })
+            .unwrap_or_default();
+        let is_described = |column: &CatalogColumn| {
+            self.root_number(column).map(|number| described.contains(&number))
+        };
+        let last_number = |is_known: &dyn Fn(&CatalogColumn) -> bool| {
+            self.catalog().iter().rfind(|column| is_known(column)).map_or(0, |last| last.number)
+        };
+        let last_described = last_number(&|column| is_described(column) == Some(true));
+        let last_checked = checked.map_or(0, |state| state.last_column);
+        let slots = self.catalog().iter().map(|column| {
+            let stored = checked.and_then(|state| state.column(column.number));
+            let was_absent = stored.is_none() && column.number <= last_checked
+                || is_described(column) == Some(false) && column.number < last_described;
+            let is_unchanged = stored.is_some_and(|stored| stored.version == column.version)
+                || column.is_original && assumption != Assumption::AnyTime;
+            let may_be_unpublished = was_absent || column.is_generated;
+            let presence = match assumption {
+                Assumption::SamePublication if column.is_dropped && was_absent => Presence::Never,
+                Assumption::SamePublication if !column.is_dropped && !may_be_unpublished => {
+                    Presence::Certain
+                }
+                _ => Presence::Possible,
+            };
+            let has_name = !column.is_dropped && is_unchanged;
+            Slot {
+                name: has_name.then_some(&*column.name),
+                is_key: self.is_key_settled
+                    && checked.is_some_and(|state| state.key.contains(&column.number)),
+                presence,
+            }
+        });
+        let added = last_number(&|column| column.is_original).max(last_described).max(last_checked);
+        let slots: Vec<Slot<'_>> = slots.collect();
+        candidates(&self.relation.columns, &slots, usize::from(added.unsigned_abs()))
+    }
+
+    fn proved_id(&self, number: i16) -> String {
+        let id = column_id(self.root, number);
+        match self.previous.is_some_and(|it| it.identity.dropped_columns.contains(&id)) {
+            true => format!("{id}{RETURNED}"),
+            false => id,
+        }
+    }
+
+    /// Returns a new id for a column that is one of several `possible` columns.
+    fn guessed_id(&self, name: &str, possible: &[&CatalogColumn]) -> String {
+        let previous = self.previous.iter().flat_map(|previous| &previous.columns);
+        let earlier = previous.filter(|column| column.name == name).find_map(|it| it.id.clone());
+        // After a drop and an addition, the added column's own id saves a second change. A wrong
+        // guess could separate a hidden column from its rule.
+        let live: Vec<_> = possible.iter().filter(|column| !column.is_dropped).collect();
+        if let [added] = live[..]
+            && let Some(number) = self.root_number(added).filter(|_| added.name == name)
+            && !self.has_column_rules
+        {
+            let id = column_id(self.root, number);
+            let is_used = self.previous.into_iter().flat_map(ids).any(|used| *used == id);
+            if !is_used || earlier.as_ref() == Some(&id) && !self.is_previous_proved {
+                return id;
+            }
+        }
+        let repeated = earlier.filter(|id| id.contains('?') && !self.has_column_rules);
+        repeated.unwrap_or_else(|| unproven_id(self.root, name, self.at))
+    }
+
+    /// Identifies the columns of a table that the catalog does not show. Such a table was dropped,
+    /// or it is read again, so a wrong guess leaves no wrong values. Rules get every possibility.
+    fn without_catalog(&self) -> Identified {
+        let before = self.previous.map_or(&[][..], |previous| &previous.columns);
+        let now = &self.relation.columns;
+        let same = before.iter().zip(now).take_while(|(old, new)| old.name == new.name).count();
+        let changed: Vec<String> = before[same..].iter().filter_map(|it| it.id.clone()).collect();
+        let column = |(index, name): (usize, &String)| {
+            let earlier = match before.len() == now.len() {
+                true => before.get(index),
+                false => before.iter().find(|old| old.name == *name),
+            };
+            let id = match (earlier.and_then(|old| old.id.clone()), i16::try_from(index + 1)) {
+                (Some(id), _) => id,
+                (None, Ok(number)) if before.is_empty() && !self.has_column_rules => {
+                    column_id(self.root, number)
+                }
+                (None, _) => unproven_id(self.root, name, self.at),
+            };
+            let is_certain = index < same || self.is_key(name);
+            ColumnName {
+                id: Some(id),
+                name: name.clone(),
+                may_be: if is_certain { Vec::new() } else { changed.clone() },
+                computed_from: Vec::new(),
+            }
+        };
+        let columns: Vec<ColumnName> =
+            now.iter().map(|it| &it.name).enumerate().map(column).collect();
+        let is_unproven = self.facts.is_being_altered || self.facts.exists;
+        let first_changed = now.get(same).or(now.last().filter(|_| before.len() > same));
+        Identified {
+            columns,
+            dropped: changed
+                .iter()
+                .filter_map(|id| number_in(self.root, id).filter(|_| !is_unproven))
+                .collect(),
+            unproven: first_changed.filter(|_| is_unproven).map(|column| column.name.clone()),
+        }
+    }
+}
