@@ -1,6 +1,5 @@
 //! The error codes of this connector, and the errors that several parts share.
 
-use highwater_cdc::source::Dialect;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
 
 /// The connector's stable error codes. `highwater explain CODE` describes each one.
@@ -23,17 +22,9 @@ pub mod code {
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-pub(crate) static DIALECT: Dialect = Dialect {
-    config_code: code::CONFIG,
-    connection_code: code::CONNECTION,
-    offset_code: code::OFFSET,
-    value_code: code::VALUE,
-    check_condition: crate::settings::check_condition,
-};
-
 /// Returns an error that is retried.
 pub(crate) fn transient(what: impl Into<String>) -> ConnectorError {
-    DIALECT.transient(what)
+    ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
 }
 
 /// Returns the error for a position from which the connector cannot resume.

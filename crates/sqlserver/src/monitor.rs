@@ -3,10 +3,10 @@
 use highwater_cdc::source::Status;
 use highwater_cdc::task::now_us;
 
+use crate::catalog::capture_job;
 use crate::catalog::history::Clock;
-use crate::catalog::{Session, capture_job};
 use crate::error::Result;
-use crate::preflight::stopped_job;
+use crate::preflight::{Session, stopped_job};
 use crate::source::SqlServer;
 
 const STOPPED_JOB: &str = "capture job";

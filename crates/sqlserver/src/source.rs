@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use highwater_cdc::source::{CapturedTables, Context, DatabaseSource, Name as _, Status};
 use highwater_connector::{BY_ITSELF, ConnectorError, Retry, SourceOffset, TableDescription};
 
-use crate::catalog::Session;
 use crate::changes::{Barrier, Polling};
 use crate::error::Result;
 use crate::output::Table;
+use crate::preflight::Session;
 use crate::schema::TableName;
 use crate::settings::{Settings, VERSIONS};
 use crate::snapshot::Snapshots;

@@ -49,7 +49,7 @@ pub(crate) async fn read(
     if scan.flatten().is_some_and(|age| age <= limit) {
         return Ok(JobState { stall: None, is_visible });
     }
-    let commit = history::newest(connection).await?.map(|it| age(it.time));
+    let commit = history::newest(connection).await?.map(|commit| age(commit.time));
     let agent = match database.is_replica {
         true => None,
         false => connection.if_allowed(sql::AGENT).await?.and_then(|row| row.number(0)),
@@ -74,13 +74,13 @@ pub(crate) async fn read(
         }
         (_, commit) => commit
             .map(|age| age / 1_000_000)
-            .filter(|it| *it > IDLE_ROW_SECONDS)
+            .filter(|seconds| *seconds > IDLE_ROW_SECONDS)
             .map(|seconds| format!("its newest row in cdc.lsn_time_mapping is {seconds} s old")),
     };
     if let Some(stall) = &mut stall {
         // The message may quote a value.
         let number = connection.if_allowed(sql::LAST_ERROR).await?.and_then(|row| row.number(0));
-        stall.extend(number.map(|it| format!("; sys.dm_cdc_errors has error {it}")));
+        stall.extend(number.map(|number| format!("; sys.dm_cdc_errors has error {number}")));
     }
     Ok(JobState { stall, is_visible })
 }

@@ -31,12 +31,16 @@ impl Clock {
 
     /// Converts a time on this clock to microseconds since 1970. A repeated hour counts as the first.
     pub(crate) fn utc(&self, local: i64) -> i64 {
-        let civil = Timestamp::from_microsecond(local).map(|it| tz::Offset::UTC.to_datetime(it));
-        civil.and_then(|it| self.zone.to_timestamp(it)).map_or(local, Timestamp::as_microsecond)
+        let civil =
+            Timestamp::from_microsecond(local).map(|time| tz::Offset::UTC.to_datetime(time));
+        civil
+            .and_then(|civil| self.zone.to_timestamp(civil))
+            .map_or(local, Timestamp::as_microsecond)
     }
 
     pub(crate) fn local(&self, utc: i64) -> i64 {
-        let offset = Timestamp::from_microsecond(utc).map(|it| self.zone.to_offset(it).seconds());
+        let offset =
+            Timestamp::from_microsecond(utc).map(|time| self.zone.to_offset(time).seconds());
         utc.saturating_add(i64::from(offset.unwrap_or(0)) * 1_000_000)
     }
 }
@@ -80,10 +84,10 @@ pub(crate) async fn compare(
         Some(anchor) => commits(connection, anchor.lsn, 1).await?.pop(),
         None => None,
     };
-    let (name, lsn) = (&database.name, offset.anchor.map_or(offset.lsn, |it| it.lsn));
+    let (name, lsn) = (&database.name, offset.anchor.map_or(offset.lsn, |anchor| anchor.lsn));
     let difference = match bounds(connection).await? {
         Some((oldest, _)) if oldest > lsn => {
-            return Ok(Some(oldest).filter(|it| *it > offset.first_unread()));
+            return Ok(Some(oldest).filter(|oldest| *oldest > offset.first_unread()));
         }
         Some((_, newest)) if newest >= lsn && found == offset.anchor => return Ok(None),
         Some((_, newest)) if newest >= lsn => format!("lacks the transaction at LSN {lsn}"),

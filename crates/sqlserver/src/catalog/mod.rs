@@ -2,7 +2,7 @@
 
 pub(crate) mod capture_job;
 pub(crate) mod history;
-mod session;
+pub(crate) mod instances;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use crate::schema::{
     Column, Instance, Layout, Object, SqlType, TableName, UncapturedColumn, UserTable,
 };
 use crate::settings::Settings;
-pub(crate) use session::Session;
 
 /// The settings of the connection's database.
 #[derive(Clone, Debug)]
@@ -115,27 +114,30 @@ impl Catalog {
         let is_work = |name: &&TableName| {
             settings.is_left_out(name, &all) || self.work_tables.contains(&name.to_string())
         };
-        let tables = instances.iter().filter_map(|it| it.table.as_ref());
+        let tables = instances.iter().filter_map(|instance| instance.table.as_ref());
         let work_tables = tables.filter(is_work).map(TableName::to_string).collect();
         let denied = denied.filter_map(|row| row.int(0)).collect();
         *self = Self { denied, work_tables, ..Self::default() };
-        for (index, it) in instances.iter().enumerate() {
+        for (index, instance) in instances.iter().enumerate() {
             let is_selected = |name: &&TableName| {
                 settings.selects(name, &all) && !self.work_tables.contains(&name.to_string())
             };
-            let Some(name) = it.table.as_ref().filter(is_selected) else { continue };
+            let Some(name) = instance.table.as_ref().filter(is_selected) else { continue };
             self.selected.entry(name.clone()).or_default().push(index);
             let parts = || {
-                let keys = keys.get(&it.source.id).map_or(&[][..], Vec::as_slice);
-                let columns = (&columns.get(&it.id)?[..], &columns.get(&it.source.id)?[..]);
-                layout(captured.get(&it.id)?, columns, keys, it.last_ddl)
+                let keys = keys.get(&instance.source.id).map_or(&[][..], Vec::as_slice);
+                let columns =
+                    (&columns.get(&instance.id)?[..], &columns.get(&instance.source.id)?[..]);
+                layout(captured.get(&instance.id)?, columns, keys, instance.last_ddl)
             };
             let Some(layout) = parts() else { continue };
             let masked = layout.columns.iter().filter(|column| {
-                column.is_masked && !it.may_unmask && settings.delivers(&name.plain(), &column.name)
+                column.is_masked
+                    && !instance.may_unmask
+                    && settings.delivers(&name.plain(), &column.name)
             });
-            self.masked.insert(it.id, masked.map(|column| column.name.clone()).collect());
-            self.layouts.insert(it.id, Arc::new(layout));
+            self.masked.insert(instance.id, masked.map(|column| column.name.clone()).collect());
+            self.layouts.insert(instance.id, Arc::new(layout));
         }
         self.instances = instances;
         Ok(true)
@@ -157,7 +159,7 @@ impl Catalog {
         let Instance { id, name, role, table, .. } = instance;
         if self.denied.contains(id) && instance.start != Lsn::ZERO {
             let mut sql =
-                Vec::from_iter(table.iter().map(|it| database.grant_select(&sql::table(it))));
+                Vec::from_iter(table.iter().map(|table| database.grant_select(&sql::table(table))));
             sql.extend(role.iter().map(|role| remedy::join_role(role, &database.user)));
             let role =
                 role.as_ref().map(|role| format!(" and the role {role}")).unwrap_or_default();
@@ -166,7 +168,7 @@ impl Catalog {
             );
             return Err(database.denied(&what, sql));
         }
-        if let Some(masked) = self.masked.get(id).filter(|it| !it.is_empty()) {
+        if let Some(masked) = self.masked.get(id).filter(|columns| !columns.is_empty()) {
             let table = table.as_ref().map(TableName::to_string).unwrap_or_default();
             let what = format!(
                 "would read masked values from these columns of {table}: {}",
@@ -209,7 +211,7 @@ fn sql_type(row: &Fields) -> SqlType {
     const OWN: [&str; 5] = ["hierarchyid", "geometry", "geography", "json", "vector"];
     let own = row.text(4).filter(|name| OWN.contains(&name.as_str()));
     let base = row.text(3).filter(|name| !OWN.contains(&name.as_str()));
-    let small = |index| row.number(index).and_then(|it| it.try_into().ok()).unwrap_or(0);
+    let small = |index| row.number(index).and_then(|number| number.try_into().ok()).unwrap_or(0);
     SqlType {
         name: own.or(base).unwrap_or_else(|| "clr".to_owned()),
         bytes: row.number(5).unwrap_or(-1),
@@ -229,8 +231,8 @@ fn layout(
     let stored: HashMap<_, _> = stored.iter().map(|row| (row.text(2), row)).collect();
     let (mut columns, mut ids) = (Vec::new(), Vec::new());
     for row in captured {
-        let source = source.iter().find(|it| it.int(1) == row.int(2));
-        if source.is_some_and(|it| it.flag(9)) {
+        let source = source.iter().find(|column| column.int(1) == row.int(2));
+        if source.is_some_and(|column| column.flag(9)) {
             continue;
         }
         ids.push(row.int(2));
@@ -239,14 +241,14 @@ fn layout(
             id: row.int(2)?,
             name: row.text(1)?,
             sql_type: sql_type(stored),
-            source: source.and_then(|it| Some((it.text(2)?, sql_type(it)))),
-            is_nullable: source.is_none_or(|it| it.flag(8)),
+            source: source.and_then(|column| Some((column.text(2)?, sql_type(column)))),
+            is_nullable: source.is_none_or(|column| column.flag(8)),
             ordinal: row.number(3)?.try_into().ok()?,
-            is_masked: stored.flag(11) || source.is_some_and(|it| it.flag(11)),
+            is_masked: stored.flag(11) || source.is_some_and(|column| column.flag(11)),
         });
     }
     let mut indexes: Vec<_> = keys.chunk_by(|left, right| left.int(1) == right.int(1)).collect();
-    indexes.sort_by_key(|index| !index.iter().any(|it| it.flag(2)));
+    indexes.sort_by_key(|index| !index.iter().any(|part| part.flag(2)));
     let part = |row: &Fields| {
         ids.iter().position(|id| *id == row.int(3)).filter(|at| !columns[*at].is_nullable)
     };
@@ -255,10 +257,14 @@ fn layout(
     };
     let parts = indexes.into_iter().find_map(usable).unwrap_or_default();
     // An index can be read backwards, so only a difference between its columns matters.
-    let reversed = parts.iter().filter(|it| parts.first().is_some_and(|first| first.1 != it.1));
-    let (key, reversed) =
-        (parts.iter().map(|it| it.0).collect(), reversed.map(|it| it.0).collect());
-    let missing = source.iter().filter(|it| !it.flag(9) && !ids.contains(&it.int(1)));
+    let reversed = parts.iter().filter(|(_, is_descending)| {
+        parts.first().is_some_and(|(_, first)| first != is_descending)
+    });
+    let (key, reversed) = (
+        parts.iter().map(|(index, _)| *index).collect(),
+        reversed.map(|(index, _)| *index).collect(),
+    );
+    let missing = source.iter().filter(|column| !column.flag(9) && !ids.contains(&column.int(1)));
     let missing = missing
         .filter_map(|row| Some(UncapturedColumn { id: row.int(1)?, name: row.text(2)? }))
         .collect();

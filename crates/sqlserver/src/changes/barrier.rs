@@ -9,12 +9,13 @@ use std::time::Duration;
 use highwater_cdc::source::StoredOffset as _;
 use tokio::time::Instant;
 
+use crate::catalog::capture_job;
 use crate::catalog::history::{self, Clock};
-use crate::catalog::{Session, capture_job};
+use crate::catalog::instances::last_switch;
 use crate::error::Result;
 use crate::offset::Lsn;
+use crate::preflight::Session;
 use crate::source::SqlServer;
-use crate::tracking::instances::last_switch;
 
 /// The pause between two queries of the capture job's progress.
 const QUERY_PAUSE: Duration = Duration::from_millis(200);

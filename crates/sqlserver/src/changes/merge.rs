@@ -73,16 +73,17 @@ impl Merge {
     pub(crate) fn next(&mut self) -> Result<Option<Event>, (usize, RowKey)> {
         let head = if self.starved.is_empty() { self.heads.pop() } else { None };
         let Some(Reverse((first, table))) = head else { return Ok(None) };
-        let (queue, others) = (&mut self.queues[table], self.heads.peek().map(|it| it.0.0));
+        let (queue, others) =
+            (&mut self.queues[table], self.heads.peek().map(|Reverse((key, _))| *key));
         let row = queue.rows.pop_front();
-        let second = queue.rows.front().map(|it| it.key).filter(|it| it.lsn == first.lsn);
+        let second = queue.rows.front().map(|row| row.key).filter(|key| key.lsn == first.lsn);
         // A row of another table between the two would be lost by a restart after the second.
         let is_joined = |second: RowKey| {
-            self.joins && second.seqval == first.seqval && others.is_none_or(|it| it > second)
+            self.joins && second.seqval == first.seqval && others.is_none_or(|other| other > second)
         };
         let (before, after) = match (first.operation, second) {
-            (BEFORE, Some(it)) if it.operation == AFTER => (row, queue.rows.pop_front()),
-            (DELETE, Some(it)) if it.operation == INSERT && is_joined(it) => {
+            (BEFORE, Some(next)) if next.operation == AFTER => (row, queue.rows.pop_front()),
+            (DELETE, Some(next)) if next.operation == INSERT && is_joined(next) => {
                 (row, queue.rows.pop_front())
             }
             (DELETE, _) => (row, None),
@@ -92,7 +93,7 @@ impl Merge {
         self.heads.extend(queue.rows.front().map(|row| Reverse((row.key, table))));
         self.starved.extend((!queue.is_complete && queue.rows.len() < LOOKAHEAD).then_some(table));
         let key = after.as_ref().map_or(first, |row| row.key);
-        let is_last = self.heads.peek().is_none_or(|next| next.0.0.lsn != key.lsn);
+        let is_last = self.heads.peek().is_none_or(|Reverse((next, _))| next.lsn != key.lsn);
         Ok(Some(Event { table, before, after, key, is_last }))
     }
 }
@@ -104,7 +105,7 @@ mod tests {
 
     /// Merges tables of (command id, operation) in pages of one row. All rows share one seqval.
     fn events(tables: &[&[(i32, i32)]]) -> Result<String, i32> {
-        let mut pages: Vec<_> = tables.iter().map(|it| it.iter()).collect();
+        let mut pages: Vec<_> = tables.iter().map(|table| table.iter()).collect();
         let (mut merge, mut found) = (Merge::new(tables.len(), true), String::new());
         loop {
             if let Some(table) = merge.starved() {
@@ -117,7 +118,9 @@ mod tests {
                 merge.add(Vec::from_iter(row), is_last);
                 continue;
             }
-            let Some(event) = merge.next().map_err(|it| it.1.operation)? else { return Ok(found) };
+            let Some(event) = merge.next().map_err(|(_, key)| key.operation)? else {
+                return Ok(found);
+            };
             found.push(match (event.before, event.after) {
                 (Some(_), Some(_)) => 'u',
                 (Some(_), None) => 'd',

@@ -15,6 +15,7 @@ use tiberius::ColumnData;
 use tokio::time::Instant;
 
 use crate::catalog::history;
+use crate::catalog::instances::next_boundary;
 use crate::client::sql::{self, After};
 use crate::client::{Failure, Fields};
 use crate::error::{Result, code, lost_position};
@@ -23,7 +24,6 @@ use crate::offset::{Anchor, Lsn, Partial, RowKey};
 use crate::output::{PAGE_BYTES, SourceBlock, Table};
 use crate::schema::{ChangeRow, Values};
 use crate::source::SqlServer;
-use crate::tracking::instances::next_boundary;
 pub(crate) use barrier::Barrier;
 use merge::{Event, Merge};
 
@@ -62,8 +62,9 @@ struct Transaction {
     position: String,
     id: String,
     anchor: Option<Anchor>,
-    /// The commit time on the server's clock, and in UTC.
-    times: (i64, i64),
+    /// The commit time on the server's clock.
+    local_time: i64,
+    utc_time: i64,
     events: u64,
     /// Debezium's `change_lsn` and `event_serial_no` of the last event.
     change: Option<(Lsn, u64)>,
@@ -100,17 +101,17 @@ impl SqlServer {
     async fn read_window(&mut self) -> Result<bool> {
         let (anchor, first) = (self.context.offset.anchor, self.context.offset.first_unread());
         let (from, most) =
-            (anchor.map_or(first, |it| it.lsn), self.settings.window_transactions + 1);
+            (anchor.map_or(first, |anchor| anchor.lsn), self.settings.window_transactions + 1);
         let mut commits = history::commits(&mut self.session.connection, from, most).await?;
         if anchor.is_some() && commits.first() != anchor.as_ref() {
             self.check_history().await?;
         }
         let is_full = commits.len() == most;
-        commits.retain(|it| it.lsn >= first);
-        let Some(newest) = commits.last().map(|it| it.lsn) else { return Ok(false) };
+        commits.retain(|commit| commit.lsn >= first);
+        let Some(newest) = commits.last().map(|commit| commit.lsn) else { return Ok(false) };
         let upper =
             next_boundary(&self.session.catalog, first).map_or(newest, |lsn| lsn.min(newest));
-        commits.retain(|it| it.lsn <= upper);
+        commits.retain(|commit| commit.lsn <= upper);
         if !self.read_range(&commits, upper).await? {
             return Ok(true);
         }
@@ -146,7 +147,7 @@ impl SqlServer {
                 return Ok(false);
             }
             while let Some(event) = merge.next().map_err(|(at, key)| unpaired(&tables[at], key))? {
-                transaction.take_if(|it: &mut Transaction| it.lsn != event.key.lsn);
+                transaction.take_if(|open: &mut Transaction| open.lsn != event.key.lsn);
                 let open =
                     transaction.get_or_insert_with(|| self.transaction(event.key.lsn, commits));
                 self.deliver(&tables[event.table], &event, open)?;
@@ -179,7 +180,8 @@ impl SqlServer {
             return Ok(all);
         }
         for tables in all.chunks(TABLES_PER_QUERY) {
-            let query = sql::newest_changes(tables.iter().map(|it| it.instance.name.as_str()));
+            let query =
+                sql::newest_changes(tables.iter().map(|table| table.instance.name.as_str()));
             let rows = self.session.connection.all(query).await?;
             let rows =
                 rows.iter().filter(|row| row.lsn(1) >= Some(self.context.offset.first_unread()));
@@ -229,8 +231,9 @@ impl SqlServer {
     }
 
     fn transaction(&self, lsn: Lsn, commits: &[Anchor]) -> Transaction {
-        let commit = commits.get(commits.partition_point(|it| it.lsn < lsn)).or(commits.last());
-        let time = commit.map_or(self.session.clock.now, |it| it.time);
+        let commit =
+            commits.get(commits.partition_point(|commit| commit.lsn < lsn)).or(commits.last());
+        let time = commit.map_or(self.session.clock.now, |commit| commit.time);
         let (events, change) = match self.context.offset.partial {
             Some(Partial::After(key, events)) if key.lsn == lsn => {
                 (events, self.context.offset.change)
@@ -241,8 +244,12 @@ impl SqlServer {
             lsn,
             position: lsn.sortable(),
             id: lsn.to_string(),
-            anchor: commit.copied().filter(|it| it.lsn == lsn).or(self.context.offset.anchor),
-            times: (time, self.session.clock.utc(time)),
+            anchor: commit
+                .copied()
+                .filter(|commit| commit.lsn == lsn)
+                .or(self.context.offset.anchor),
+            local_time: time,
+            utc_time: self.session.clock.utc(time),
             events,
             change,
         }
@@ -250,7 +257,8 @@ impl SqlServer {
 
     fn deliver(&mut self, table: &Table, event: &Event, open: &mut Transaction) -> Result<()> {
         let (before, after, key) = (event.before.as_ref(), event.after.as_ref(), event.key);
-        let earlier = open.change.filter(|it| it.0 == key.seqval).map_or(0, |it| it.1);
+        let earlier =
+            open.change.filter(|(seqval, _)| *seqval == key.seqval).map_or(0, |(_, serial)| serial);
         let change =
             (key.seqval, earlier + u64::from(before.is_some()) + u64::from(after.is_some()));
         (open.change, open.events) = (Some(change), open.events + 1);
@@ -266,7 +274,7 @@ impl SqlServer {
             return Ok(());
         }
         if table.is_signal_table || table.layout.key.is_empty() {
-            self.observe_change(table, event, open.times.0);
+            self.observe_change(table, event, open.local_time);
             (next.state, next.is_first) = (self.context.offset.state, self.context.offset.is_first);
             next.reading.clone_from(&self.context.offset.reading);
         }
@@ -289,7 +297,7 @@ impl SqlServer {
             index: open.events - 1,
             count: event.is_last.then_some(open.events),
             xid: Some(&open.id),
-            time_us: open.times.1,
+            time_us: open.utc_time,
             ..Origin::default()
         };
         let (source, from) = (

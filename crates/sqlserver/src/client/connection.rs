@@ -187,7 +187,8 @@ impl Connection {
     pub(crate) async fn query(&mut self, query: Query) -> Result<Rows<'_>, Failure> {
         let (Query { text, parameters }, limit) = (query, self.timeout);
         let parameters: Vec<_> = parameters.iter().map(Parameter).collect();
-        let parameters: Vec<&dyn ToSql> = parameters.iter().map(|it| it as &dyn ToSql).collect();
+        let parameters: Vec<&dyn ToSql> =
+            parameters.iter().map(|value| value as &dyn ToSql).collect();
         // A SET inside sp_executesql would end with the call.
         let stream = match parameters.is_empty() {
             true => timeout(limit, self.client.simple_query(text)).await,

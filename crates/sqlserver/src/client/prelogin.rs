@@ -26,7 +26,8 @@ pub(super) async fn lacks_tls(mut socket: TcpStream) -> std::io::Result<bool> {
 /// Returns the encryption option of a PRELOGIN response. Each option has a token, and the offset
 /// and length of its value.
 fn encryption(answer: &[u8]) -> Option<u8> {
-    let mut options = answer.as_chunks::<5>().0.iter().take_while(|it| it[0] != OPTIONS_END);
+    let mut options =
+        answer.as_chunks::<5>().0.iter().take_while(|option| option[0] != OPTIONS_END);
     let [_, high, low, ..] = options.find(|option| option[0] == OPTION_ENCRYPTION)?;
     answer.get(usize::from(u16::from_be_bytes([*high, *low]))).copied()
 }

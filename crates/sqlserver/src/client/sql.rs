@@ -220,7 +220,9 @@ pub(crate) fn count_changes(instance: &str, after: Lsn, upper: Lsn) -> Query {
 fn expression(name: &str, sql_type: &SqlType) -> String {
     let name = quoted(name);
     let target = match sql_type.name.as_str() {
-        "char" | "varchar" if sql_type.length().is_some_and(|it| it <= 4_000) => "nvarchar(4000)",
+        "char" | "varchar" if sql_type.length().is_some_and(|length| length <= 4_000) => {
+            "nvarchar(4000)"
+        }
         "hierarchyid" => "nvarchar(4000)",
         "char" | "varchar" | "text" | "ntext" | "xml" | "json" | "vector" => "nvarchar(max)",
         "money" | "smallmoney" => "decimal(19,4)",
@@ -245,7 +247,7 @@ fn expression(name: &str, sql_type: &SqlType) -> String {
 pub(crate) fn select_lists(layout: &Layout, is_needed: impl Fn(usize) -> bool) -> [String; 2] {
     [false, true].map(|of_source| {
         let items = layout.columns.iter().enumerate().map(|(index, column)| {
-            let source = column.source.as_ref().map(|it| (&it.0, &it.1));
+            let source = column.source.as_ref().map(|(name, sql_type)| (name, sql_type));
             let column = if of_source { source } else { Some((&column.name, &column.sql_type)) };
             let column = column.filter(|_| is_needed(index));
             column.map_or("NULL".to_owned(), |(name, sql_type)| expression(name, sql_type))
@@ -315,7 +317,7 @@ pub(crate) fn chunk(
         equal += &format!("{} = {value} AND ", quoted(column));
         parameters.push(parameter);
     }
-    let later = Some(later.join(" OR ")).filter(|it| !it.is_empty());
+    let later = Some(later.join(" OR ")).filter(|condition| !condition.is_empty());
     let conditions: Vec<_> = later.as_deref().into_iter().chain(condition).collect();
     let top = rows.map(|rows| format!("TOP ({rows}) ")).unwrap_or_default();
     let mut text = format!("SELECT {top}{list} FROM {}", table(name));
@@ -323,7 +325,8 @@ pub(crate) fn chunk(
         text += &format!(" WHERE ({})", conditions.join(") AND ("));
     }
     if !order.is_empty() {
-        let columns: Vec<_> = order.iter().map(|it| quoted(it.name) + it.direction()).collect();
+        let columns: Vec<_> =
+            order.iter().map(|column| quoted(column.name) + column.direction()).collect();
         text += &format!(" ORDER BY {}", columns.join(", "));
     }
     Query { text, parameters }

@@ -3,13 +3,12 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use highwater_cdc::source::StoredOffset;
+use highwater_cdc::source::{QualifiedName, StoredOffset};
 use highwater_cdc::task::journal::Mark;
 use highwater_connector::{Generation, Position, SourceOffset};
 use serde::{Deserialize, Serialize};
 
 use super::{Lsn, RowKey};
-use crate::schema::TableName;
 
 const VERSION: i64 = 1;
 
@@ -52,7 +51,7 @@ pub(crate) enum Partial {
 /// The progress of the table that a snapshot is reading.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Reading {
-    pub(crate) table: TableName,
+    pub(crate) table: QualifiedName,
     /// The position text and the generation of the snapshot's first record.
     pub(crate) began: (String, Generation),
     /// The names and types of the columns that order the rows.
@@ -83,9 +82,9 @@ pub struct Offset {
 impl StoredOffset for Offset {
     /// Returns `None` for an empty offset, and for one from an unfinished Debezium snapshot.
     fn parse(stored: &SourceOffset) -> Result<Option<Self>, String> {
-        let flag = |key: &str| stored.0.get(key).map(|it| it == true || it == "true");
+        let flag = |key: &str| stored.0.get(key).map(|value| value == true || value == "true");
         let is_in_snapshot =
-            stored.0.get("snapshot").is_some_and(|it| it != false && it != "false");
+            stored.0.get("snapshot").is_some_and(|value| value != false && value != "false");
         if stored.0.is_empty() || is_in_snapshot && flag("snapshot_completed") != Some(true) {
             return Ok(None);
         }
@@ -93,7 +92,7 @@ impl StoredOffset for Offset {
         if is_own && stored.number("version") != Some(VERSION) {
             return Err(format!("its version is not {VERSION}"));
         }
-        let text = |key: &str| stored.text(key).filter(|it| *it != "NULL");
+        let text = |key: &str| stored.text(key).filter(|text| *text != "NULL");
         let small = |key: &str| i32::try_from(stored.number(key)?).ok();
         let count = |key: &str| u64::try_from(stored.number(key)?).ok();
         let lsn = text("commit_lsn").ok_or("it has no commit_lsn")?.parse()?;
@@ -164,10 +163,9 @@ impl StoredOffset for Offset {
                 format!("The connector continues after Debezium's last change at commit LSN {lsn}.")
             }
         };
-        let snapshot = self
-            .reading
-            .as_ref()
-            .map(|it| format!("The snapshot of {} continues after {} rows.", it.table, it.rows));
+        let snapshot = self.reading.as_ref().map(|read| {
+            format!("The snapshot of {} continues after {} rows.", read.table, read.rows)
+        });
         [place].into_iter().chain(snapshot).collect()
     }
 }
@@ -207,7 +205,7 @@ fn field<T>(
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<T>, String> {
     let parsed = stored.0.get(key).map(|value| value.as_str().and_then(parse));
-    parsed.map(|it| it.ok_or_else(|| format!("its field {key} is invalid"))).transpose()
+    parsed.map(|value| value.ok_or_else(|| format!("its field {key} is invalid"))).transpose()
 }
 
 fn anchor(text: &str) -> Option<Anchor> {
@@ -226,8 +224,11 @@ impl Position for Offset {
     fn offset(&self) -> SourceOffset {
         let mut stored = SourceOffset::default();
         stored.set("commit_lsn", self.lsn.to_string());
-        stored.set("change_lsn", self.change.map_or("NULL".to_owned(), |it| it.0.to_string()));
-        stored.set("event_serial_no", self.change.map_or(0, |it| it.1));
+        stored.set(
+            "change_lsn",
+            self.change.map_or("NULL".to_owned(), |(seqval, _)| seqval.to_string()),
+        );
+        stored.set("event_serial_no", self.change.map_or(0, |(_, serial)| serial));
         stored.set("version", VERSION);
         match self.partial {
             Some(Partial::After(key, events)) => {
@@ -307,7 +308,7 @@ mod tests {
                 Partial::After(RowKey { lsn, command, seqval, instance, operation }, events)
             });
             let reading = frontier.map(|frontier| {
-                let (table, began) = (TableName::new("dbo", "t"), (lsn.sortable(), Generation::from_bits(1)));
+                let (table, began) = (QualifiedName::new("dbo", "t"), (lsn.sortable(), Generation::from_bits(1)));
                 Arc::new(Reading { table, began, order: String::new(), frontier, rows: sequence })
             });
             let (anchor, state) = (Some(Anchor { lsn, time }), Some(Mark { epoch, sequence, entries: 1 }));

@@ -15,9 +15,9 @@ use tiberius::ColumnData;
 
 use super::SourceBlock;
 use crate::client::{Page, sql};
-use crate::error::{DIALECT, Result};
+use crate::error::Result;
 use crate::schema::{ChangeRow, Column, Image, Instance, Layout, TableName};
-use crate::settings::Settings;
+use crate::settings::{DIALECT, Settings};
 
 /// A captured table, prepared for encoding its rows as records.
 pub(crate) struct Table {
@@ -171,16 +171,16 @@ impl Table {
         row: &'a ChangeRow,
         other: Option<&'a ChangeRow>,
     ) -> Image<'a> {
-        let other = other.map_or(&[][..], |it| &it.values);
+        let other = other.map_or(&[][..], |row| &row.values);
         Image { row: Some(row), other, ..self.image(&row.values) }
     }
 
     /// Returns a description of the snapshot's sort order. A stored frontier (the last key read) is
     /// valid only for the same order.
     pub(crate) fn order_text(&self) -> String {
-        let columns = self.layout.order().into_iter().map(|it| {
-            let collation = it.sql_type.collation.as_deref().unwrap_or_default();
-            format!("{} {} {collation}{}", it.name, it.sql_type, it.direction())
+        let columns = self.layout.order().into_iter().map(|column| {
+            let collation = column.sql_type.collation.as_deref().unwrap_or_default();
+            format!("{} {} {collation}{}", column.name, column.sql_type, column.direction())
         });
         columns.collect::<Vec<_>>().join(",")
     }
@@ -258,7 +258,7 @@ pub(crate) fn delivered_columns(
     layout: &Layout,
 ) -> Result<(Vec<ColumnSchema>, Vec<usize>)> {
     let plain = name.plain();
-    let names = || layout.columns.iter().map(|it| it.name.as_str());
+    let names = || layout.columns.iter().map(|column| column.name.as_str());
     let key = rules.key(&plain, names()).or(rules.key(&settings.full_name(&plain), names()));
     let key = key.unwrap_or_else(|| layout.key.clone());
     let mut columns = Vec::new();

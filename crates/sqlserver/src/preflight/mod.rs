@@ -2,24 +2,26 @@
 
 pub(crate) mod move_plan;
 pub(crate) mod row_security;
+mod session;
 pub(crate) mod tables;
 
 use highwater_cdc::source::{SnapshotMode, StoredOffset as _};
 use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
 
-use crate::catalog::{Database, Session, capture_job, user_tables};
+use crate::catalog::{Database, capture_job, user_tables};
 use crate::client::NO_TLS;
 use crate::client::sql::{self, remedy};
-use crate::error::{DIALECT, Result, code, lost_position};
+use crate::error::{Result, code, lost_position};
 use crate::offset::{Lsn, Offset};
-use crate::settings::Settings;
+use crate::settings::{DIALECT, Settings};
+pub(crate) use session::Session;
 
 /// Validates and parses the stored offset. Returns `None` if the connector starts over.
 pub(crate) fn stored_offset(
     settings: &Settings,
     stored: Option<&SourceOffset>,
 ) -> Result<Option<Offset>> {
-    stored.map_or(Ok(()), |it| check_formats(settings, it))?;
+    stored.map_or(Ok(()), |offset| check_formats(settings, offset))?;
     stored.map_or(Ok(None), Offset::parse).map_err(|why| {
         lost_position(code::OFFSET, format!("the stored offset cannot be read: {why}"))
     })
@@ -73,7 +75,7 @@ pub(crate) async fn examine(
         errors.extend(tables::missing(settings, database, &all));
     }
     errors.extend(tables::unreadable(settings, database, catalog, connection).await?);
-    if let Some(error) = errors.iter().find(|it| it.retry == Retry::Backoff) {
+    if let Some(error) = errors.iter().find(|error| error.retry == Retry::Backoff) {
         return Err(error.clone());
     }
     let mut findings: Vec<_> = errors.iter().map(Finding::from_error).collect();
@@ -110,7 +112,7 @@ pub(crate) async fn examine(
         );
     }
     let limit = connection.if_allowed(sql::TEXT_LIMIT).await?.and_then(|row| row.number(0));
-    let limit = limit.filter(|it| (0..i64::from(i32::MAX)).contains(it));
+    let limit = limit.filter(|bytes| (0..i64::from(i32::MAX)).contains(bytes));
     if let Some((limit, table)) = limit.zip(tables::with_large_columns(catalog, database)) {
         findings.push(advice(
             format!("max text repl size is {limit} bytes, and {table} has a large column"),

@@ -6,14 +6,14 @@ use highwater_connector::{
     RecordCount, Redelivery, RedeliveryCount, SourceOffset,
 };
 
-use super::check_formats;
-use crate::catalog::{Session, history};
+use super::{Session, check_formats};
+use crate::catalog::history;
+use crate::catalog::instances::{Known, choose, cleaned};
 use crate::client::sql;
 use crate::error::{Result, code};
 use crate::offset::{FIELDS, Lsn, Offset};
 use crate::schema::clock_text;
 use crate::settings::Settings;
-use crate::tracking::instances::{Known, choose, cleaned};
 
 const HOW: &str = "specify the commit LSN of the last transaction that is to count as delivered";
 
@@ -34,7 +34,7 @@ pub(crate) async fn check(settings: &Settings, change: &OffsetChange) -> Result<
         }
     };
     match checked.await {
-        Ok(offset) => Ok(OffsetDecision::Accepted(offset.map(|it| it.offset()))),
+        Ok(offset) => Ok(OffsetDecision::Accepted(offset.map(|offset| offset.offset()))),
         Err(ConnectorError { kind: ErrorKind::Position, what, remedy, .. }) => {
             Ok(OffsetDecision::Refused { what, remedy })
         }
@@ -54,7 +54,7 @@ async fn checked(
     given: &SourceOffset,
 ) -> Result<Option<Offset>> {
     check_formats(settings, given)
-        .map_err(|it| MoveTarget::refused(it.what, "change the configuration first"))?;
+        .map_err(|error| MoveTarget::refused(error.what, "change the configuration first"))?;
     let is_own = given.0.contains_key("version");
     if let Some(stray) = given.stray_field(&FIELDS, current).filter(|_| is_own) {
         return Err(MoveTarget::refused(stray, HOW));
@@ -72,15 +72,18 @@ async fn checked(
     // The change starts a new generation, which delivers an open transaction whole (rule P4).
     offset.reopen();
     session.anchor(&mut offset).await?;
-    let oldest = history::bounds(&mut session.connection).await?.map_or(Lsn::ZERO, |it| it.0);
+    let oldest =
+        history::bounds(&mut session.connection).await?.map_or(Lsn::ZERO, |(oldest, _)| oldest);
     let checked = match offset.first_unread() < oldest {
         true => Err(cleaned("the database", &offset, oldest)),
         false => session.check(&offset).await,
     };
     checked.map_err(|error| match error.code {
         code::CLEANED => {
-            let bounds =
-                session.catalog.tables().filter_map(|it| it.1.iter().map(|it| it.start).min());
+            let bounds = session
+                .catalog
+                .tables()
+                .filter_map(|(_, all)| all.iter().map(|instance| instance.start).min());
             let earliest = bounds.max().unwrap_or(oldest).previous();
             let what = format!("the changes after LSN {} were removed by cleanup", offset.lsn);
             MoveTarget::refused(what, format!("specify {earliest} or a later LSN"))
@@ -129,8 +132,13 @@ pub(crate) async fn plan(
         plan.skipped = skipped(&mut session, &from, to.lsn).await?;
     }
     for (table, instances) in session.catalog.tables() {
-        let start = instances.iter().map(|it| it.start).min().filter(|it| *it > to.first_unread());
-        plan.effects.extend(start.map(|it| format!("{table} has changes only from LSN {it} on.")));
+        let start = instances
+            .iter()
+            .map(|instance| instance.start)
+            .min()
+            .filter(|start| *start > to.first_unread());
+        plan.effects
+            .extend(start.map(|lsn| format!("{table} has changes only from LSN {lsn} on.")));
     }
     let first = to.lsn.next().sortable();
     plan.again = RedeliveryCount::InLog(Box::new(move |record| match record.hw.lane {

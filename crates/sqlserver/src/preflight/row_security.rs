@@ -85,7 +85,7 @@ pub(crate) async fn incomplete(
     }
     let mut count = async |query| -> Result<u64> {
         let number = connection.one(query).await?.number(0);
-        Ok(number.and_then(|it| it.try_into().ok()).unwrap_or(0))
+        Ok(number.and_then(|count| count.try_into().ok()).unwrap_or(0))
     };
     let before = count(sql::stored_rows(instance.source.id)).await?;
     if !lacks_rows(rows, before) {

@@ -6,18 +6,18 @@ use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
 
 use super::{advice, row_security};
+use crate::catalog::instances::{Known, choose};
 use crate::catalog::{Catalog, Database};
 use crate::client::Connection;
 use crate::client::sql::{self, remedy};
-use crate::error::{DIALECT, Result, code, unprepared};
+use crate::error::{Result, code, unprepared};
 use crate::offset::Lsn;
 use crate::output::delivered_columns;
 use crate::schema::{Instance, TableName, UserTable};
-use crate::settings::Settings;
-use crate::tracking::instances::{Known, choose};
+use crate::settings::{DIALECT, Settings};
 
 /// Returns the selected tables that have no capture instance.
-pub(crate) fn untracked<'a>(settings: &Settings, all: &'a [UserTable]) -> Vec<&'a TableName> {
+pub(super) fn untracked<'a>(settings: &Settings, all: &'a [UserTable]) -> Vec<&'a TableName> {
     let selected = all.iter().filter(|table| settings.selects(&table.name, all));
     selected.filter(|table| !table.is_tracked).map(|table| &table.name).collect()
 }
@@ -42,7 +42,8 @@ pub(crate) fn missing(
     };
     // With several databases, a pattern may be meant for another one.
     let include = Some(&settings.tables.include).filter(|_| settings.version_base == 0);
-    let unmatched = |names: &[String]| include.map(|it| it.unmatched(names)).unwrap_or_default();
+    let unmatched =
+        |names: &[String]| include.map(|patterns| patterns.unmatched(names)).unwrap_or_default();
     let (Database { name, user, .. }, tracked) = (database, names(true));
     if !tracked.is_empty() && unmatched(&tracked).is_empty() {
         return None;
@@ -61,7 +62,7 @@ pub(crate) fn missing(
         Some(_) => ("the table lists".to_owned(), vec!["SCHEMA::dbo".to_owned()]),
         None => (unknown.join(", "), vec!["SCHEMA::dbo".to_owned()]),
     };
-    let grants = remedy::within(name, objects.iter().map(|it| database.grant_select(it)));
+    let grants = remedy::within(name, objects.iter().map(|object| database.grant_select(object)));
     Some(ConnectorError {
         remedy: format!(
             "correct table.include.list, whose patterns match schema.table; or, if the tables \
@@ -76,8 +77,9 @@ pub(crate) fn missing(
 /// Returns the table of a pattern that is only a name, such as `dbo\.orders`.
 fn literal_name(pattern: &str) -> Option<TableName> {
     let (schema, table) = pattern.split_once(r"\.").or(pattern.split_once('.'))?;
-    let is_plain = |it: char| it.is_alphanumeric() || "_- #@".contains(it);
-    let is_literal = [schema, table].iter().all(|it| !it.is_empty() && it.chars().all(is_plain));
+    let is_plain = |letter: char| letter.is_alphanumeric() || "_- #@".contains(letter);
+    let is_literal =
+        [schema, table].iter().all(|part| !part.is_empty() && part.chars().all(is_plain));
     is_literal.then(|| TableName { schema: schema.to_owned(), table: table.to_owned() })
 }
 
@@ -123,7 +125,7 @@ pub(super) fn with_large_columns<'a>(
 ) -> Option<&'a TableName> {
     let has_large = |instance: &&Instance| {
         let layout = catalog.layout(instance, database);
-        layout.is_ok_and(|it| it.columns.iter().any(|column| column.sql_type.is_large()))
+        layout.is_ok_and(|layout| layout.columns.iter().any(|column| column.sql_type.is_large()))
     };
     catalog.tables().find(|(_, instances)| instances.iter().any(has_large)).map(|(name, _)| name)
 }
@@ -161,15 +163,20 @@ pub(crate) fn warnings(
         });
     }
     findings.extend(work_tables(catalog));
-    let hidden = catalog.instances.iter().filter(|it| it.table.is_none());
-    findings.extend(hidden.filter(|_| settings.tables.include.is_empty()).map(|it| {
-        let what =
-            format!("user {} cannot see the table of capture instance {}", database.user, it.name);
+    let hidden = catalog.instances.iter().filter(|instance| instance.table.is_none());
+    findings.extend(hidden.filter(|_| settings.tables.include.is_empty()).map(|instance| {
+        let what = format!(
+            "user {} cannot see the table of capture instance {}",
+            database.user, instance.name
+        );
         warning(what, "it is not captured", "grant SELECT on the table, or set table.include.list")
     }));
     let mut columns = Vec::new();
     for (table, instances) in catalog.tables() {
-        let Some(newest) = instances.iter().max_by_key(|it| (it.created, it.id)) else { continue };
+        let Some(newest) = instances.iter().max_by_key(|instance| (instance.created, instance.id))
+        else {
+            continue;
+        };
         let (Some(name), Ok(layout)) = (&newest.table, catalog.layout(newest, database)) else {
             continue;
         };
@@ -178,7 +185,7 @@ pub(crate) fn warnings(
         for column in layout.columns.iter().map(|column| &column.name).chain(uncaptured()) {
             columns.extend(plain.iter().map(|table| format!("{table}.{column}")));
         }
-        let old = instances.iter().find(|it| it.id != newest.id);
+        let old = instances.iter().find(|instance| instance.id != newest.id);
         let is_switched = choose(&instances, Known::Never, first)
             .is_some_and(|(chosen, _)| chosen.id == newest.id);
         let retire = old.filter(|_| is_switched).map(|old| remedy::drop_instance(name, &old.name));

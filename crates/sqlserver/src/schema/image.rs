@@ -38,8 +38,11 @@ pub(crate) struct Image<'a> {
 impl<'a> Image<'a> {
     /// Returns true if this image has NULL in a column that is currently declared NOT NULL.
     pub(crate) fn has_stray_null(&self) -> bool {
-        let mut required =
-            self.columns.iter().enumerate().filter(|it| !it.1.is_optional && !it.1.is_excluded);
+        let mut required = self
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| !column.is_optional && !column.is_excluded);
         required.any(|(index, _)| matches!(self.value(index), Err(Cell::Null)))
     }
 
@@ -47,7 +50,7 @@ impl<'a> Image<'a> {
     /// page on `cdc.<capture_instance>_CT`).
     fn value(&self, index: usize) -> Result<&'a ColumnData<'static>, Cell<'static>> {
         let present =
-            |values: &'a [ColumnData<'static>]| values.get(index).filter(|it| !is_null(it));
+            |values: &'a [ColumnData<'static>]| values.get(index).filter(|value| !is_null(value));
         if let Some(value) = present(self.values) {
             return Ok(value);
         }

@@ -116,8 +116,9 @@ impl Layout {
     /// job has not yet altered the change table. Until it does, the source table's values do not
     /// fit the columns.
     pub(crate) fn is_being_altered(&self) -> bool {
-        let differs =
-            |it: &Column| it.source.as_ref().is_some_and(|own| own.1.scale != it.sql_type.scale);
+        let differs = |column: &Column| {
+            column.source.as_ref().is_some_and(|(_, source)| source.scale != column.sql_type.scale)
+        };
         self.columns.iter().any(differs)
     }
 

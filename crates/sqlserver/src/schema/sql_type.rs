@@ -46,7 +46,7 @@ impl SqlType {
         use LogicalType as T;
         let precision = usize::from(self.scale);
         // The shared ISO formats have six fractional digits and are in UTC, so these types write their own.
-        let is_iso = modes.is_some_and(|it| it.time == TimeMode::Iso);
+        let is_iso = modes.is_some_and(|modes| modes.time == TimeMode::Iso);
         match self.name.as_str() {
             "bit" => T::Boolean,
             "tinyint" | "smallint" => T::Int16,

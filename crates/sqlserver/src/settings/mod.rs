@@ -9,15 +9,23 @@ use highwater_cdc::debezium::Options;
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
 use highwater_cdc::settings as shared;
-use highwater_cdc::source::{Name as _, SourceSettings, name_filter};
+use highwater_cdc::source::{Dialect, Name as _, SourceSettings, name_filter};
 use highwater_connector::{Config, Problem, Topics};
 use jiff::tz::TimeZone;
 use tiberius::{AuthMethod, EncryptionLevel};
 
-use crate::error::{DIALECT, Result};
+use crate::error::{Result, code};
 use crate::schema::{Object, TableName, UserTable};
 pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
+
+pub(crate) static DIALECT: Dialect = Dialect {
+    config_code: code::CONFIG,
+    connection_code: code::CONNECTION,
+    offset_code: code::OFFSET,
+    value_code: code::VALUE,
+    check_condition,
+};
 
 pub(crate) const TASK_DATABASES: &str = "task.databases";
 pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
@@ -294,7 +302,7 @@ fn login(config: &Config) -> Login {
     driver.lossy_utf16_decoding(true);
     driver.handshake_timeout(None);
     driver.command_timeout(None);
-    let trusts = ["driver", "database"].map(|it| format!("{it}.trustServerCertificate"));
+    let trusts = ["driver", "database"].map(|prefix| format!("{prefix}.trustServerCertificate"));
     let store = config.given("driver.trustStore").or(config.given("database.ssl.truststore"));
     if trusts.iter().any(|key| config.flag(key)) || encryption == EncryptionLevel::Off {
         driver.trust_cert();
@@ -304,7 +312,8 @@ fn login(config: &Config) -> Login {
     if let Some(name) = config.given("driver.hostNameInCertificate") {
         driver.hostname_in_certificate(name);
     }
-    let timeout = Some(config.millis("database.query.timeout.ms")).filter(|it| !it.is_zero());
+    let timeout =
+        Some(config.millis("database.query.timeout.ms")).filter(|timeout| !timeout.is_zero());
     Login {
         host: config.text("database.hostname").trim_matches(['[', ']']).to_owned(),
         port: u16::try_from(config.int("database.port")).unwrap_or(1433),

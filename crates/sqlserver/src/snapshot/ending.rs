@@ -8,12 +8,11 @@ use highwater_cdc::source::{Cleanup, Ending, Job, after_last_row, before_first_r
 use highwater_cdc::task::now_us;
 
 use super::Chunk;
-use crate::catalog::Session;
 use crate::catalog::history::{Clock, TIME_ROUNDING};
 use crate::client::Failure;
 use crate::error::Result;
 use crate::output::{SourceBlock, Table};
-use crate::preflight::{row_security, tables};
+use crate::preflight::{Session, row_security, tables};
 use crate::schema::TableName;
 use crate::source::SqlServer;
 use crate::tracking::LOST_CHANGES;

@@ -3,10 +3,9 @@
 use highwater_cdc::source::{Name as _, check_partial_read};
 use highwater_cdc::task::request::{Arguments, invalid, table_named};
 
-use crate::catalog::Session;
 use crate::client::sql;
 use crate::error::Result;
-use crate::preflight::row_security;
+use crate::preflight::{Session, row_security};
 use crate::schema::TableName;
 use crate::settings::Settings;
 

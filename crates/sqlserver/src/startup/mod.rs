@@ -8,12 +8,12 @@ use std::sync::Arc;
 use highwater_cdc::source::{Context, SnapshotMode};
 use highwater_connector::{ConnectorError, SourceOffset};
 
-use crate::catalog::{Session, history, user_tables};
+use crate::catalog::{history, user_tables};
 use crate::changes::{Barrier, Polling};
 use crate::client::NO_TLS;
 use crate::error::{Result, code};
 use crate::offset::{Lsn, Offset};
-use crate::preflight::{stored_offset, tables};
+use crate::preflight::{Session, stored_offset, tables};
 use crate::settings::Settings;
 use crate::snapshot::Snapshots;
 use crate::source::SqlServer;

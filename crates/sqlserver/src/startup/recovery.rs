@@ -34,7 +34,7 @@ impl SqlServer {
             let hw = record
                 .hw
                 .as_ref()
-                .filter(|it| it.generation == generation && it.position >= stored);
+                .filter(|hw| hw.generation == generation && hw.position >= stored);
             let Some(hw) = hw else { return ControlFlow::Break(()) };
             if hw.lane.is_some() {
                 return ControlFlow::Continue(());
@@ -85,5 +85,5 @@ fn frontier(table: &Table, key: &[u8]) -> Option<Vec<String>> {
         text if text.starts_with('"') => serde_json::from_str(text).ok(),
         number => Some(number.to_owned()),
     };
-    table.layout.order().iter().map(|it| text(it.index)).collect()
+    table.layout.order().iter().map(|column| text(column.index)).collect()
 }

@@ -6,7 +6,8 @@ use highwater_cdc::source::{Job, Name as _, TableJobs};
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::notices::Notice;
-use super::state::{Capture, Cursor};
+use super::state::Cursor;
+use crate::catalog::instances::Capture;
 use crate::client::sql;
 use crate::error::{Result, code};
 use crate::preflight::tables;

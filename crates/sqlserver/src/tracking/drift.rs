@@ -9,6 +9,8 @@ pub(super) struct Drift {
     pub(super) reason: Option<String>,
     /// The newly delivered columns. Those rows are wrong unless all their values are NULL.
     pub(super) added: Vec<String>,
+    /// The number of columns that have another type.
+    pub(super) retyped: u32,
 }
 
 /// Examines a change. `type_changes` counts the statements that have altered the type of a captured
@@ -19,15 +21,15 @@ pub(super) fn drift(
     revealed: &[String],
     is_per_table: bool,
 ) -> Drift {
-    let (mut drift, mut widenings) = (Drift::default(), 0);
+    let mut drift = Drift::default();
     for action in change.iter().flat_map(|change| &change.actions) {
         match action {
             SchemaAction::ColumnAdded { name, .. } => drift.added.push(name.clone()),
-            SchemaAction::ColumnRetyped { from, to, .. } if keeps_values(from, to) => {
-                widenings += 1
-            }
             SchemaAction::ColumnRetyped { name, from, to, .. } => {
-                drift.reason = Some(format!("column {name} was converted from {from} to {to}"));
+                drift.retyped += 1;
+                if !keeps_values(from, to) {
+                    drift.reason = Some(format!("column {name} was converted from {from} to {to}"));
+                }
             }
             SchemaAction::KeyChanged { .. } if is_per_table => {
                 drift.reason = Some("its key changed".to_owned());
@@ -39,7 +41,7 @@ pub(super) fn drift(
         drift.reason = Some(format!("its columns {} are no longer hidden", revealed.join(", ")));
     }
     // A column may have been narrowed and then widened again.
-    if type_changes > widenings {
+    if type_changes > drift.retyped {
         drift.reason.get_or_insert_with(|| "the type of a column was changed".to_owned());
     }
     if drift.reason.is_some() {

@@ -2,7 +2,6 @@
 
 mod departures;
 mod drift;
-pub(crate) mod instances;
 mod notices;
 pub(crate) mod state;
 
@@ -12,16 +11,16 @@ use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Job, Name as _, Outcome, StoredOffset as _};
 use highwater_connector::Severity;
 
-use crate::catalog::{Session, history, user_tables};
+use crate::catalog::instances::{Capture, Continuity, Known, choose, cleaned};
+use crate::catalog::{history, user_tables};
 use crate::error::{Result, code, lost_position};
 use crate::output::{Table, TableSource, Version};
-use crate::preflight::tables;
+use crate::preflight::{Session, tables};
 use crate::schema::{Instance, TableName};
 use crate::source::SqlServer;
-use instances::{Continuity, Known, choose, cleaned};
 use notices::Notice;
 pub(crate) use notices::{LOST_CHANGES, Notices};
-use state::{Capture, Cursor, TableState};
+use state::{Cursor, TableState};
 
 /// The kinds of the warnings about the catalog, and about one table's hidden columns.
 const CATALOG: &str = "catalog";
@@ -223,8 +222,10 @@ impl SqlServer {
         };
         let Version { table, resolved, revealed, warnings } = self.describe(choice, &position)?;
         let mut notice = Notice { gap, ..Notice::new(name, position, resolved) };
-        // The tables of a first start are not news.
-        notice.change.take_if(|change| is_listing && change.is_creation());
+        // Only a table that appears after the first start is announced as created.
+        notice.change.take_if(|change| change.is_creation() && (is_listing || same.is_some()));
+        let mut capture = Capture::of(instance);
+        capture.since = same.map_or(capture.since, |own| own.since);
         if *continuity == Continuity::New {
             self.context.jobs.remove(name);
             self.context.warnings.clear_subject(name);
@@ -242,12 +243,12 @@ impl SqlServer {
             let drift = drift::drift(notice.change.as_ref(), type_changes, &revealed, is_per_table);
             drift.reason.into_iter().for_each(|reason| self.respond_to_drift(name, reason));
             notice.added_columns = drift.added;
+            // The columns are queried after the count, so they may show a change that it lacks.
+            capture.type_changes = capture.type_changes.max(counted.map(|old| old + drift.retyped));
         }
         if same.is_none() && *continuity != Continuity::New {
             tracing::info!("{name} is now read from capture instance {}", instance.name);
         }
-        let since = same.map_or(instance.start, |own| own.since);
-        let capture = Capture { since, ..Capture::of(instance) };
         let keyless_read = stored.and_then(|table| table.keyless_read);
         self.context.state.set_table(name, Some(TableState { capture, keyless_read }));
         if warnings.is_empty() {

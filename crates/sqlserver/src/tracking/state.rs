@@ -10,39 +10,10 @@ use highwater_cdc::task::journal;
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
-use crate::offset::Lsn;
-use crate::schema::{Instance, TableName};
+use crate::catalog::instances::Capture;
+use crate::schema::TableName;
 use crate::settings::hash;
 use crate::source::SqlServer;
-
-/// The capture instance from which a table is read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Capture {
-    pub(crate) source: i32,
-    pub(crate) instance: i32,
-    pub(crate) created: i64,
-    /// The instance's lowest available LSN when it was first seen. Only CDC cleanup raises that
-    /// LSN.
-    pub(crate) since: Lsn,
-    /// The instance's number of type changes at the last check. Release 0.2.0 did not store it.
-    pub(crate) type_changes: Option<u32>,
-}
-
-impl Capture {
-    pub(crate) const fn of(instance: &Instance) -> Self {
-        Self {
-            source: instance.source.id,
-            instance: instance.id,
-            created: instance.created,
-            since: instance.start,
-            type_changes: Some(instance.type_changes),
-        }
-    }
-
-    pub(crate) const fn is(&self, instance: &Instance) -> bool {
-        self.instance == instance.id && self.created == instance.created
-    }
-}
 
 /// The randomly generated id of a snapshot job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

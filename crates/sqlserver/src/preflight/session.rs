@@ -1,14 +1,13 @@
 //! A connection together with what it has read about its database.
 
-use super::history::{self, Clock};
-use super::{Catalog, Database, user_tables};
+use super::tables;
+use crate::catalog::history::{self, Clock};
+use crate::catalog::{Catalog, Database, instances, user_tables};
 use crate::client::Connection;
 use crate::client::sql::remedy;
 use crate::error::{Result, code, unprepared};
 use crate::offset::Offset;
-use crate::preflight::tables;
 use crate::settings::Settings;
-use crate::tracking::instances;
 
 /// A connection to a database that has CDC, and its catalog.
 pub(crate) struct Session {

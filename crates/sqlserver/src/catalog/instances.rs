@@ -3,12 +3,41 @@
 use std::fmt::Display;
 
 use highwater_connector::ConnectorError;
+use serde::{Deserialize, Serialize};
 
-use super::state::Capture;
-use crate::catalog::Catalog;
+use super::Catalog;
 use crate::error::{code, lost_position};
 use crate::offset::{Lsn, Offset};
 use crate::schema::Instance;
+
+/// The capture instance from which a table is read. Its JSON is a stored format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Capture {
+    pub(crate) source: i32,
+    pub(crate) instance: i32,
+    pub(crate) created: i64,
+    /// The instance's lowest available LSN when it was first seen. Only CDC cleanup raises that
+    /// LSN.
+    pub(crate) since: Lsn,
+    /// The instance's number of type changes at the last check. Release 0.2.0 did not store it.
+    pub(crate) type_changes: Option<u32>,
+}
+
+impl Capture {
+    pub(crate) const fn of(instance: &Instance) -> Self {
+        Self {
+            source: instance.source.id,
+            instance: instance.id,
+            created: instance.created,
+            since: instance.start,
+            type_changes: Some(instance.type_changes),
+        }
+    }
+
+    pub(crate) const fn is(&self, instance: &Instance) -> bool {
+        self.instance == instance.id && self.created == instance.created
+    }
+}
 
 /// Whether a capture instance has all of a table's undelivered changes and, if not, the reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,14 +69,16 @@ pub(crate) fn choose<'a>(
     first: Lsn,
 ) -> Option<(&'a Instance, Continuity)> {
     let all = || instances.iter().copied();
-    let begun = all().filter(|it| it.start <= first).max_by_key(|it| (it.created, it.id));
-    let chosen = begun.or(all().min_by_key(|it| it.start))?;
+    let begun = all()
+        .filter(|instance| instance.start <= first)
+        .max_by_key(|instance| (instance.created, instance.id));
+    let chosen = begun.or(all().min_by_key(|instance| instance.start))?;
     let capture = match known {
         Known::Never => return Some((chosen, Continuity::New)),
         Known::From(capture) if capture.source == chosen.source.id => capture,
         Known::From(_) | Known::Interrupted => return Some((chosen, Continuity::Replaced)),
     };
-    Some(match (begun, all().find(|it| capture.is(it))) {
+    Some(match (begun, all().find(|instance| capture.is(instance))) {
         (Some(begun), _) => (begun, Continuity::Complete),
         (None, Some(own)) if own.start == capture.since => (own, Continuity::Complete),
         (None, Some(own)) => (own, Continuity::Cleaned),
@@ -79,7 +110,7 @@ pub(crate) fn last_switch(catalog: &Catalog) -> Option<Lsn> {
 pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
     let time = offset.anchor.filter(|_| !offset.is_first)?.time;
     catalog.tables().find_map(|(name, instances)| {
-        let oldest = instances.into_iter().min_by_key(|it| it.start)?;
+        let oldest = instances.into_iter().min_by_key(|instance| instance.start)?;
         let is_cleaned = oldest.start > offset.first_unread() && oldest.created < time;
         is_cleaned.then(|| cleaned(name, offset, oldest.start))
     })
