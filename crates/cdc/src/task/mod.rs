@@ -3,7 +3,6 @@
 
 pub mod journal;
 pub mod request;
-pub mod reread;
 pub mod vanished;
 
 use std::sync::Arc;
