@@ -20,7 +20,7 @@ pub struct TableIdentity {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dropped_columns: Vec<String>,
     /// The columns that a rule excludes or masks.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "restricted", skip_serializing_if = "Vec::is_empty")]
     pub hidden: Vec<HiddenColumn>,
     /// Whether the table was dropped. Such a description repeats the table's last columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

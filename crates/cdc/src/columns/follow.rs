@@ -21,6 +21,9 @@ pub struct ColumnName {
     pub name: String,
     /// For a column whose identity is unproven, the ids of the earlier columns that it may be.
     pub may_be: Vec<String>,
+    /// The names that the catalog shows for this column now, if the source is reading older changes.
+    /// An operator who updates a rule after a rename means these changes too.
+    pub later_names: Vec<String>,
     /// For a generated column, the ids of the columns that its expression reads.
     pub computed_from: Vec<String>,
 }
@@ -68,7 +71,7 @@ impl ColumnRules {
             memory.inherit(own);
         }
         if let Some(newest) = newest.filter(|newest| Some(newest) != own.as_ref()) {
-            memory.inherit_unchanged(&newest);
+            memory.inherit_later(&newest, own.as_deref());
         }
         if !self.is_empty() {
             for other in predecessors(history, table, own.as_deref(), at) {
@@ -204,11 +207,17 @@ struct Memory<'a> {
 
 impl<'a> Memory<'a> {
     fn new(rules: &'a ColumnRules, table: &'a SourceTable<'a>) -> Self {
-        let entry = |(position, column): (usize, &ColumnName)| HiddenColumn {
-            id: column.id.clone(),
-            name: column.name.clone(),
-            position: Some(position),
-            ..rules.by_name(table, &column.name)
+        let entry = |(position, column): (usize, &ColumnName)| {
+            let mut entry = HiddenColumn {
+                id: column.id.clone(),
+                name: column.name.clone(),
+                position: Some(position),
+                ..rules.by_name(table, &column.name)
+            };
+            for name in &column.later_names {
+                add_new(&mut entry.matched, rules.by_name(table, name).matched.into_iter());
+            }
+            entry
         };
         let mut columns: Vec<_> = table.columns.iter().enumerate().map(entry).collect();
         // An include list that omits a whole table, such as a copy that will replace a listed one,
@@ -237,11 +246,15 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Inherits from a later description where both the id and the name are the same.
-    fn inherit_unchanged(&mut self, later: &TableDescription) {
+    /// Inherits from a later description, for a column that has its later name or was hidden in
+    /// `own`. Hiding any other column would make a replay differ from the first run.
+    fn inherit_later(&mut self, later: &TableDescription, own: Option<&TableDescription>) {
         for hidden in &later.identity.hidden {
-            let is_same =
-                |column: &&mut HiddenColumn| column.id == hidden.id && column.name == hidden.name;
+            let was_hidden =
+                own.is_some_and(|own| own.identity.hidden.iter().any(|old| old.id == hidden.id));
+            let is_same = |column: &&mut HiddenColumn| {
+                column.id == hidden.id && (was_hidden || column.name == hidden.name)
+            };
             if let Some(column) = self.columns.iter_mut().find(is_same)
                 && !is_hidden(column)
             {

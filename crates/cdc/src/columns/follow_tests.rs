@@ -2,7 +2,9 @@ use highwater_connector::{Bounds, Column, Config, Parent, TableDescription};
 
 use super::*;
 use crate::schema::tests::{dropping, seen};
-use crate::schema::{ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaHistory};
+use crate::schema::{
+    LogicalType, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaHistory,
+};
 
 /// A source that restarts before every observation, so that only stored descriptions remember.
 #[derive(Default)]
@@ -11,6 +13,8 @@ struct Source {
     stored: Vec<TableDescription>,
     position: u32,
     may_be: Vec<String>,
+    /// The later names of the column named `secret`.
+    later_names: Vec<String>,
     /// The inputs of the column named `generated`.
     computed_from: Vec<String>,
     last: Option<(Followed, Resolved)>,
@@ -47,6 +51,7 @@ impl Source {
         let listed = |column: &Column| ColumnName {
             id: column.id.clone(),
             name: column.name.clone(),
+            later_names: if column.name == "secret" { self.later_names.clone() } else { vec![] },
             may_be: self.may_be.clone(),
             computed_from: if column.name == "generated" {
                 self.computed_from.clone()
@@ -226,4 +231,25 @@ fn a_column_computed_from_a_hidden_one_is_withheld_even_after_its_expression_is_
     assert_eq!(source.observe("s.t", seen("T", "1=id 3=ssn 4=generated")), "id");
     source.computed_from.clear();
     assert_eq!(source.observe("s.t", dropping(seen("T", "1=id 4=generated"), "3")), "id");
+}
+
+#[test]
+fn a_rule_with_the_new_name_hides_a_backlog_that_has_the_old_one() {
+    let mut source = Source::with(EXCLUDE, "s.t.secret");
+    source.observe("s.t", seen("T", "1=id 2=secret"));
+    source.configure(EXCLUDE, "s.t.ssn");
+    source.later_names = vec!["ssn".to_owned()];
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=secret")), "id");
+}
+
+#[test]
+fn a_rule_with_the_new_name_hides_changes_that_are_read_again() {
+    let mut source = excluding_ssn();
+    let before_rename = source.position;
+    source.position += 10;
+    source.configure(EXCLUDE, "s.t.(ssn|tax)");
+    source.observe("s.t", seen("T", "1=id 2=a 3=tax"));
+    source.configure(EXCLUDE, "s.t.tax");
+    source.position = before_rename;
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=ssn")), "id a");
 }

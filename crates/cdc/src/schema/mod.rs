@@ -3,6 +3,7 @@
 
 mod difference;
 mod history;
+mod mask;
 mod statement;
 mod table;
 #[cfg(test)]
@@ -11,6 +12,7 @@ pub mod topic;
 
 pub use difference::{RemovalReason, SchemaAction, SchemaChange};
 pub use history::{At, ObservedColumns, Resolved, SchemaHistory, new_id};
+pub use mask::{Hash, Mask};
 pub use statement::Dialect;
 pub use table::{ColumnSchema, Key, LogicalType, TableSchema};
 pub(crate) use table::{ConnectSchemas, JsonLayout};

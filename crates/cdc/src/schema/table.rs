@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use highwater_data::Schema;
 
-use crate::columns::Mask;
+use super::Mask;
 
 /// A column's type, independent of the database. Each variant shows the text of its values.
 #[derive(Clone, PartialEq, Eq, Debug)]

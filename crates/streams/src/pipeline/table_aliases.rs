@@ -11,9 +11,8 @@ use highwater_kafka::KafkaError;
 use parking_lot::RwLock;
 use tokio::sync::Mutex;
 
-use crate::registry::validate_topic::server_of;
 use crate::source::lineage::Aliases;
-use crate::source::log::{Log, TopicPartition};
+use crate::source::log::{Log, TopicPartition, server_of};
 use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
 /// A table version whose aliases must be loaded before a record can be processed.

@@ -4,10 +4,9 @@
 
 use highwater_kafka::KafkaError;
 
-use super::validate_topic::server_of;
 use crate::resource::Resource;
 use crate::resource::masks::SO_FAR;
-use crate::source::log::Log;
+use crate::source::log::{Log, server_of};
 use crate::source::schema_cache::SchemaCache;
 
 pub(crate) const CODE: &str = "pattern_unmatched";

@@ -1,11 +1,10 @@
 //! Checks that a topic can be streamed, when a stream is created or changed.
 
 use axum::http::StatusCode;
-use highwater_kafka::{KafkaError, ReadRecord};
 
 use crate::api_error::ApiError;
 use crate::resource::Resource;
-use crate::source::log::{Log, TopicPartition, decode};
+use crate::source::log::{Log, TopicPartition, decode, ends};
 
 /// Checks that the topic and partition exist, and that the first and last records can be decoded.
 ///
@@ -70,29 +69,6 @@ async fn check_records(log: &dyn Log, source: &TopicPartition) -> Result<(), Api
              ServiceNow, set snow.source.emit.envelope=true)",
         )),
     }
-}
-
-/// Returns the server name that a partition's records carry, which names their schema topic.
-pub(crate) async fn server_of(
-    log: &dyn Log,
-    source: &TopicPartition,
-) -> Result<String, KafkaError> {
-    let records = ends(log, source).await?;
-    let server = records.iter().find_map(|record| Some(decode(record).ok()?.server()?.to_owned()));
-    Ok(server.unwrap_or_else(|| source.topic.clone()))
-}
-
-/// Returns the first and last records, or none if the partition is empty.
-async fn ends(log: &dyn Log, at: &TopicPartition) -> Result<Vec<ReadRecord>, KafkaError> {
-    let start = log.start_offset(at).await?;
-    let end = log.end_offset(at).await?;
-    let mut records = Vec::new();
-    for offset in [start, end - 1] {
-        if (start..end).contains(&offset) {
-            records.extend(log.fetch(at, offset, 1).await?.records.into_iter().next());
-        }
-    }
-    Ok(records)
 }
 
 fn refused(code: &'static str, what: String, remedy: impl Into<String>) -> ApiError {

@@ -191,3 +191,29 @@ impl<'a> Scan<'a> {
         Ok(self.read.next().filter(|record| record.offset < self.unread.end))
     }
 }
+
+/// Returns the server name that a partition's records carry, which names their schema topic.
+pub(crate) async fn server_of(
+    log: &dyn Log,
+    source: &TopicPartition,
+) -> Result<String, KafkaError> {
+    let records = ends(log, source).await?;
+    let server = records.iter().find_map(|record| Some(decode(record).ok()?.server()?.to_owned()));
+    Ok(server.unwrap_or_else(|| source.topic.clone()))
+}
+
+/// Returns the first and last records, or none if the partition is empty.
+pub(crate) async fn ends(
+    log: &dyn Log,
+    at: &TopicPartition,
+) -> Result<Vec<ReadRecord>, KafkaError> {
+    let start = log.start_offset(at).await?;
+    let end = log.end_offset(at).await?;
+    let mut records = Vec::new();
+    for offset in [start, end - 1] {
+        if (start..end).contains(&offset) {
+            records.extend(log.fetch(at, offset, 1).await?.records.into_iter().next());
+        }
+    }
+    Ok(records)
+}

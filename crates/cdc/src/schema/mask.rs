@@ -1,0 +1,147 @@
+//! The masks, hashes and truncations that replace a column's values.
+
+use sha2::Digest;
+
+use super::LogicalType;
+
+/// The longest mask, in characters.
+const MAX_MASK: usize = 10_000;
+
+type DigestFunction = fn(&[u8]) -> Vec<u8>;
+
+const DIGESTS: [(&str, DigestFunction); 8] = [
+    ("MD5", |bytes| md5::Md5::digest(bytes).to_vec()),
+    ("SHA-1", |bytes| <sha1::Sha1 as sha1::Digest>::digest(bytes).to_vec()),
+    ("SHA-224", |bytes| sha2::Sha224::digest(bytes).to_vec()),
+    ("SHA-256", |bytes| sha2::Sha256::digest(bytes).to_vec()),
+    ("SHA-384", |bytes| sha2::Sha384::digest(bytes).to_vec()),
+    ("SHA-512", |bytes| sha2::Sha512::digest(bytes).to_vec()),
+    ("SHA-512/224", |bytes| sha2::Sha512_224::digest(bytes).to_vec()),
+    ("SHA-512/256", |bytes| sha2::Sha512_256::digest(bytes).to_vec()),
+];
+
+/// A rule that replaces or shortens a column's values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Mask {
+    /// Every value, and NULL, becomes this text.
+    Constant(String),
+    /// A value becomes its salted hash.
+    Hash(Hash),
+    /// The source has already replaced the value.
+    Applied,
+    /// Text is truncated to this many UTF-16 units, and binary data to this many bytes.
+    Truncate(usize),
+}
+
+/// A salted hash, in hexadecimal digits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Hash {
+    /// The index in [`DIGESTS`].
+    algorithm: usize,
+    salt: String,
+    /// Debezium's first version hashes Java's serialization of the string.
+    is_serialized: bool,
+    /// The column's declared length, which limits the digits.
+    length: Option<usize>,
+}
+
+impl Hash {
+    /// Returns the same hash, limited to a column's declared length.
+    pub(crate) fn limited_to(&self, length: Option<usize>) -> Self {
+        Self { length, ..self.clone() }
+    }
+
+    /// Returns the hash of a value.
+    pub fn of(&self, text: &str) -> String {
+        let mut bytes = self.salt.as_bytes().to_vec();
+        match self.is_serialized {
+            true => bytes.extend(java_serialized(text)),
+            false => bytes.extend(text.as_bytes()),
+        }
+        let mut digits = base16ct::lower::encode_string(&DIGESTS[self.algorithm].1(&bytes));
+        digits.truncate(self.length.unwrap_or(usize::MAX));
+        digits
+    }
+}
+
+/// Encodes a string as in the Java Object Serialization Specification, with modified UTF-8.
+fn java_serialized(text: &str) -> Vec<u8> {
+    let mut body = Vec::with_capacity(text.len());
+    for unit in text.encode_utf16() {
+        let bits = |shift: u16, mark: u8| mark | (unit >> shift & 0x3F) as u8;
+        match unit {
+            1..=0x7F => body.push(unit as u8),
+            0 | 0x80..=0x7FF => body.extend([bits(6, 0xC0), bits(0, 0x80)]),
+            _ => body.extend([bits(12, 0xE0), bits(6, 0x80), bits(0, 0x80)]),
+        }
+    }
+    let head = match u16::try_from(body.len()) {
+        Ok(length) => [&[0x74][..], &length.to_be_bytes()].concat(),
+        Err(_) => [&[0x7C][..], &(body.len() as u64).to_be_bytes()].concat(),
+    };
+    [&[0xAC, 0xED, 0, 5][..], &head, &body].concat()
+}
+
+impl Mask {
+    /// Reads the mask that a configuration key names. Returns `None` for any other key.
+    pub(crate) fn of_key(key: &str) -> Option<Result<Self, String>> {
+        let length = |rest: &str, most: usize| {
+            let length = rest.strip_suffix(".chars").and_then(|it| it.parse().ok());
+            length.filter(|it| *it <= most).ok_or(format!("must name a length from 0 to {most}"))
+        };
+        if let Some(rest) = key.strip_prefix("column.mask.with.") {
+            return Some(length(rest, MAX_MASK).map(|it| Self::Constant("*".repeat(it))));
+        }
+        if let Some(rest) = key.strip_prefix("column.truncate.to.") {
+            return Some(length(rest, 1 << 30).map(Self::Truncate));
+        }
+        let rest = key.strip_prefix("column.mask.hash.")?;
+        let second = rest.strip_prefix("v2.");
+        let hash = second.unwrap_or(rest).split_once(".with.salt.").and_then(|(name, salt)| {
+            let algorithm = DIGESTS.iter().position(|it| it.0.eq_ignore_ascii_case(name))?;
+            Some(Hash {
+                algorithm,
+                salt: salt.into(),
+                is_serialized: second.is_none(),
+                length: None,
+            })
+        });
+        let names = DIGESTS.map(|it| it.0).join(", ");
+        Some(hash.map(Self::Hash).ok_or_else(|| {
+            format!("must be column.mask.hash[.v2].ALGORITHM.with.salt.SALT, with one of {names}")
+        }))
+    }
+
+    /// Returns true if the mask keeps values secret, so that they must not appear anywhere.
+    pub const fn hides(&self) -> bool {
+        !matches!(self, Self::Truncate(_))
+    }
+
+    pub(crate) fn fits(&self, kind: &LogicalType) -> bool {
+        use LogicalType as T;
+        match kind {
+            T::Text
+            | T::Enum(_)
+            | T::EnumSet(_)
+            | T::Uuid
+            | T::Json
+            | T::Xml
+            | T::NamedText(_)
+            | T::Other => true,
+            T::Binary | T::Opaque => !self.hides(),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_is_serialized_as_java_does() {
+        let expected = b"\xAC\xED\0\x05t\0\x0Ba\xC0\x80\xC3\xA9\xED\xA0\xBD\xED\xB8\x80";
+        assert_eq!(java_serialized("a\0é😀"), expected);
+        assert_eq!(java_serialized(&"a".repeat(65_536))[4..13], *b"|\0\0\0\0\0\x01\0\0");
+    }
+}
