@@ -86,6 +86,7 @@ impl Evidence<'_> {
                 name: column.name.clone(),
                 may_be,
                 computed_from: computed_from.collect(),
+                later_names: Vec::new(),
             });
         }
         // A higher number may have been added after the change, and then appears in a later one.
@@ -223,6 +224,7 @@ impl Evidence<'_> {
                 name: name.clone(),
                 may_be: if is_certain { Vec::new() } else { changed.clone() },
                 computed_from: Vec::new(),
+                later_names: Vec::new(),
             }
         };
         let columns: Vec<ColumnName> =
