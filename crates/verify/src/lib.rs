@@ -18,7 +18,7 @@
 //! # }
 //! ```
 //!
-//! `database`, `catalog` and `read` talk to the servers, and `scan` drives the comparison. The other modules
+//! `database`, `catalog`, `partitions` and `read` talk to the servers, and `scan` drives the comparison. The others
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 
@@ -28,6 +28,7 @@ mod database;
 mod form;
 mod names;
 mod pair;
+mod partitions;
 mod read;
 mod report;
 mod scan;

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 
 use crate::pair::{Key, Pair, Selection, Side, natural};
+use crate::partitions::{self, Subject};
 use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
 use crate::suspect::{Observation, Suspect};
 use crate::{Cause, Database, Error, Listed, TableReport};
@@ -82,20 +83,13 @@ pub async fn compare(
 ) -> Result<Vec<TableReport>, Error> {
     let [source, target] = &mut databases;
     let names = target.target_names(source, options.table_format.as_deref()).await?;
-    // The target has either a partitioned table or its partitions, depending on the publication.
-    let mut roots = BTreeSet::new();
-    for table in tables.iter().filter(|table| table.is_partitioned) {
-        let is_copied = !matches!(target.describe(&names.of(&table.name)).await, Ok(None));
-        roots.extend(is_copied.then_some(&table.name));
-    }
-    let is_compared = |table: &&Listed| {
-        (!table.is_partitioned || roots.contains(&table.name))
-            && !table.ancestors.iter().any(|it| roots.contains(it))
-    };
-    let reports = tables.iter().filter(is_compared);
-    let reports = reports.map(|it| TableReport::new(it.name.clone(), names.of(&it.name))).collect();
+    let subjects = partitions::subjects(target, &names, tables).await?;
+    let reports = subjects
+        .iter()
+        .map(|subject| TableReport::new(subject.name.clone(), names.of(&subject.name)))
+        .collect();
     let (began, open) = (Instant::now(), BTreeMap::new());
-    let mut run = Comparison { databases, options, progress, began, reports, open };
+    let mut run = Comparison { databases, options, progress, began, subjects, reports, open };
     for at in 0..run.reports.len() {
         let scanned = run.scan(at).await;
         run.record(at, scanned)?;
@@ -120,6 +114,8 @@ struct Comparison<'a> {
     options: &'a Options,
     progress: &'a mut dyn FnMut(&str),
     began: Instant,
+    /// The table of each report.
+    subjects: Vec<Subject>,
     reports: Vec<TableReport>,
     /// The tables that are being scanned or have differing keys left to recheck, by their index in
     /// `reports`.
@@ -148,7 +144,9 @@ impl Comparison<'_> {
             |column: &str| self.options.ignored_columns.iter().any(|it| name.is_column(column, it));
         loop {
             let own = source.describe(name).await?;
-            let own = own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
+            let mut own =
+                own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
+            own.from = self.subjects[at].narrowed(own.from);
             let copy = target.describe(&report.target).await?;
             let pair = copy.map(|copy| Pair::new(&own, &copy, is_ignored));
             let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());

@@ -26,7 +26,7 @@ pub(super) struct Setup<'a> {
     pub(super) earlier: Option<&'a Value>,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
-    /// Whether the sink writes the rows of partitions to their partitioned table.
+    /// Whether the sink follows migrations, and writes the rows of partitions to their partitioned table.
     pub(super) follows: bool,
     pub(super) may_overwrite: bool,
 }
@@ -126,7 +126,8 @@ pub(super) async fn target(
             "choose another database as the target; it can be on the same server",
         ));
     }
-    is_writable(target, copies.keys().map(|copy| (copy, existing.contains(copy)))).await?;
+    is_writable(target, copies.keys().map(|copy| (copy, existing.contains(copy))), setup.follows)
+        .await?;
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
     let written: BTreeSet<_> =
@@ -174,6 +175,7 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
 async fn is_writable(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,
+    follows: bool,
 ) -> Result<(), CliError> {
     let (is_read_only, user) = match target.engine {
         Engine::Postgres => (
@@ -195,7 +197,7 @@ async fn is_writable(
     for (table, exists) in tables {
         let lacking = match target.engine {
             Engine::Postgres => postgres_lacks(target, table, exists).await?,
-            Engine::MySql => mysql_lacks(target, table, exists).await,
+            Engine::MySql => mysql_lacks(target, table, exists, follows).await,
         };
         grants.extend(lacking.map(|what| format!("\n    GRANT {what} TO {user};")));
     }
@@ -242,7 +244,12 @@ async fn postgres_lacks(
 
 /// Returns the missing MySQL privileges, as [`postgres_lacks`] does for PostgreSQL. Probes by
 /// preparing statements, which checks privileges, including those granted through roles.
-async fn mysql_lacks(target: &mut Database, table: &TableName, exists: bool) -> Option<String> {
+async fn mysql_lacks(
+    target: &mut Database,
+    table: &TableName,
+    exists: bool,
+    follows: bool,
+) -> Option<String> {
     let (engine, name) = (target.engine, table.quoted(target.engine));
     let mut statements =
         vec![format!("INSERT INTO {name} () VALUES ()"), format!("DELETE FROM {name}")];
@@ -251,8 +258,10 @@ async fn mysql_lacks(target: &mut Database, table: &TableName, exists: bool) -> 
         let prepared =
             target.rows(&format!("PREPARE probe FROM {}", engine.literal(&statement))).await;
         if prepared.is_err_and(|error| error.cause == Cause::Denied) {
+            // Renaming a table also needs DROP.
+            let drop = if follows { ", DROP" } else { "" };
             return Some(format!(
-                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER ON {}.*",
+                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER{drop} ON {}.*",
                 engine.quoted(&table.schema)
             ));
         }

@@ -62,8 +62,8 @@ pub(super) struct Copies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
-    /// The tables that were incomplete at the previous check.
-    suspects: BTreeSet<String>,
+    /// The tables that were incomplete when a check first found any.
+    suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     lost_since: Option<Instant>,
 }
@@ -78,7 +78,7 @@ impl<'a> Copies<'a> {
             target,
             source_config,
             sink_config,
-            suspects: BTreeSet::new(),
+            suspects: None,
             has_refilled: false,
             lost_since: None,
         }
@@ -120,7 +120,7 @@ impl<'a> Copies<'a> {
                 || table.needs_snapshot()
                 || table.is_missing && (table.is_written || may_refill)
         });
-        if !is_lost && !self.is_settled(&tables) {
+        if !is_lost && !self.keep_lasting(&mut tables) {
             return Ok(TargetState::Unsettled);
         }
         if tables.is_empty() && !differing.is_empty() {
@@ -170,13 +170,20 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Returns true if no table is incomplete, or one has been since before the last barrier. The
-    /// source's catalog shows the present, so a table may be newer than that barrier.
-    fn is_settled(&mut self, incomplete: &[Expected]) -> bool {
-        let tables: BTreeSet<_> =
-            incomplete.iter().map(|expected| expected.table.clone()).collect();
-        let earlier = std::mem::replace(&mut self.suspects, tables);
-        self.suspects.is_empty() || !self.suspects.is_disjoint(&earlier)
+    /// Keeps the tables that were already incomplete before the last barrier. Returns false if that
+    /// needs another barrier. The source's catalog shows the present, so a table that seems incomplete
+    /// may only have been created or renamed after the barrier.
+    fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
+        match &self.suspects {
+            Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),
+            None if incomplete.is_empty() => {}
+            None => {
+                self.suspects =
+                    Some(incomplete.iter().map(|expected| expected.table.clone()).collect());
+                return false;
+            }
+        }
+        true
     }
 
     const fn refilled(&mut self) -> TargetState {
