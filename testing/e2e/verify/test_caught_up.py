@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from testing.e2e.verify.engines import TIMEOUT, Schema, binary
 from testing.e2e.verify.replicate_test import ReplicateTest
-from testing.support import processes
+from testing.support.waiting import wait_until
 
 # Only a barrier makes the connector look at its catalog.
 RARE_CHECKS = "--until-caught-up --set slot.watch.interval.ms=3600000"
@@ -96,18 +96,14 @@ class CaughtUp(ReplicateTest):
             self.assertIn(f"{table} is stale", self.replicate(source, target, exit_code=1))
             self.assertRegex(self.shell("highwater status || true"), rf"stale +{table}\n")
             self.assertRegex(self.shell(f"highwater connector show {source.name}"), rf"stale +{table}\n")
-            self.assertIn("1 table is stale", self.page(f"/console/connectors/{source.name}"))
-            self.assertIn(f'stale_tables{{connector="{source.name}",task="0"}} 1', self.page("/metrics"))
+            self.assertIn("1 table is stale", self.server.text(f"/console/connectors/{source.name}"))
+            self.assertIn(f'stale_tables{{connector="{source.name}",task="0"}} 1', self.server.text("/metrics"))
             findings = json.loads(self.shell("highwater doctor --output json 2>/dev/null || true"))["findings"]
             [remedy] = [finding["do"] for finding in findings if finding["code"] == "TABLE_STALE"]
             self.shell(remedy)
             self.replicate(source, target)
             self.paste("Verify", printed, "--recheck 0s")
             self.assertNotIn("TABLE_STALE", self.shell("highwater doctor || true"))
-
-    def page(self, path: str) -> str:
-        with urllib.request.urlopen(f"http://{self.server.http}{path}", timeout=TIMEOUT) as answer:
-            return str(answer.read().decode())
 
     def proxy(self, request_line: str, status: int, answer: object) -> str:
         """Starts a proxy that gives its own answer to matching requests. Returns the flag that selects it."""
@@ -131,7 +127,7 @@ class CaughtUp(ReplicateTest):
                 self.end_headers()
                 self.wfile.write(text)
 
-            do_GET = do_POST = do_PUT = relay  # noqa: N815
+            do_GET = do_POST = do_PUT = relay
 
         proxy = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), Handler))
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
@@ -167,7 +163,9 @@ class CaughtUp(ReplicateTest):
             assert client.stdout
             print("BEGIN; LOCK orders; SELECT 1;", file=client.stdin, flush=True)
             client.stdout.readline()
-            child = self.enterContext(subprocess.Popen(command, env=self.environment, stdout=subprocess.PIPE, text=True))
+            child = self.enterContext(
+                subprocess.Popen(command, env=self.environment, stdout=subprocess.PIPE, text=True)
+            )
             self.addCleanup(child.kill)
             assert child.stdout
             self.assertTrue(any("Ctrl-C" in line for line in child.stdout))
@@ -183,8 +181,8 @@ class CaughtUp(ReplicateTest):
         for connector in (source.name, f"{source.name}-sink"):
             self.shell(f"highwater connector pause {connector}")
             status = f"/connectors/{connector}/status"
-            processes.wait_until(
-                "the task pauses", TIMEOUT, lambda path=status: self.server.rest("GET", path)["tasks"][0]["state"] == "PAUSED"
+            wait_until(
+                "the task pauses", lambda path=status: self.server.rest("GET", path)["tasks"][0]["state"] == "PAUSED"
             )
             source.run("UPDATE orders SET n = n + 1")
             remedy = re.search(r"highwater connector resume \S+", self.shell(f"{verify} {source.name}", 3))

@@ -244,11 +244,19 @@ async fn tables(State(topics): State<Arc<Topics>>, Path(name): Path<String>) -> 
 
 /// Summarizes the newest description of each table, apart from dropped tables and former names.
 async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value>, CliError> {
-    let (mut tables, mut names_by_id) = (BTreeMap::new(), BTreeMap::new());
+    let mut tables = BTreeMap::<String, TableDescription>::new();
+    let mut names_by_id = BTreeMap::<String, String>::new();
     let mut add = |record: ReadRecord| {
         let value = record.value.unwrap_or_default();
-        if let Ok(table) = serde_json::from_slice::<TableDescription>(&value) {
-            names_by_id.extend(table.identity.id.clone().map(|id| (id, table.table.clone())));
+        let Ok(table) = serde_json::from_slice::<TableDescription>(&value) else { return };
+        // Another table may have taken the former name already.
+        if let Some(id) = &table.identity.id
+            && let Some(former) = names_by_id.insert(id.clone(), table.table.clone())
+            && tables.get(&former).is_some_and(|holder| holder.identity.id == table.identity.id)
+        {
+            tables.remove(&former);
+        }
+        if !table.identity.is_dropped {
             tables.insert(table.table.clone(), table);
         }
     };
@@ -256,13 +264,9 @@ async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value
     if cluster.admin.describe_topic(topic).await?.is_some() {
         cluster.reader.read_all(topic, 0, &mut add).await?;
     }
-    let exists = |table: &&TableDescription| {
-        let name = table.identity.id.as_ref().and_then(|id| names_by_id.get(id));
-        !table.identity.is_dropped && name.is_none_or(|name| *name == table.table)
-    };
     let entry = |table: &TableDescription| {
         let key: Vec<_> = table.key_columns().collect();
         json!({ "table": table.table, "version": table.version, "columns": table.columns.len(), "key": key })
     };
-    Ok(tables.values().filter(exists).map(entry).collect())
+    Ok(tables.values().map(entry).collect())
 }

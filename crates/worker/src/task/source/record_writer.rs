@@ -111,8 +111,8 @@ impl RecordWriter {
         self
     }
 
-    /// Sends a record. For a table description, waits for its acknowledgement, so that no later
-    /// record can reach the log first (rule R4).
+    /// Sends a record. A table description reaches the log after all earlier records, and before any
+    /// later one (rule R4).
     ///
     /// # Errors
     /// `RECORD_TOO_LARGE` (rule R5), `RECORD_WITHOUT_KEY` (rule R2), an unusable topic, or the
@@ -121,6 +121,8 @@ impl RecordWriter {
         let kind = record.kind;
         let (outgoing, hw, position) = self.headers.prepare(record);
         if kind == RecordKind::TableDescription {
+            // After a crash, a source that finds the description does not repeat its schema change.
+            self.settle().await?;
             self.send(outgoing, hw, position).await?;
             return self.settle().await;
         }

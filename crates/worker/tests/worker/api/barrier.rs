@@ -41,7 +41,8 @@ async fn barrier_commits_its_records_without_waiting_for_an_interval() {
         for more in [0, 30, 0] {
             bench.server.state().committed += more;
             assert_complete(&bench, &life.api.barrier("a").await.expect(200)).await;
-            assert_eq!(bench.server.state().told.last().copied(), Some(bench.server.end()));
+            let told = bench.server.state().told.last().copied();
+            assert_eq!(told, Some(bench.server.end()));
         }
         life.worker.shutdown().await;
     }

@@ -47,11 +47,22 @@ async fn table_description_is_acknowledged_before_later_records_are_sent() {
     let writer = MemoryWriter::default();
     let mut record_writer = record_writer(&writer, WIDE, FREE);
     writer.0.lock().unwrap().held = true;
-    record_writer.accept(record(RecordKind::Event, "a")).await.unwrap();
 
     let description = record_writer.accept(record(RecordKind::TableDescription, "t"));
     let waited = tokio::time::timeout(Duration::from_millis(20), description).await;
     assert!(waited.is_err(), "it went on while the description was in flight");
+}
+
+#[tokio::test]
+async fn table_description_is_not_sent_while_an_earlier_record_is_in_flight() {
+    let writer = MemoryWriter::default();
+    let mut record_writer = record_writer(&writer, WIDE, FREE);
+    writer.0.lock().unwrap().held = true;
+    record_writer.accept(record(RecordKind::Event, "ddl")).await.unwrap();
+
+    let description = record_writer.accept(record(RecordKind::TableDescription, "t"));
+    assert!(tokio::time::timeout(Duration::from_millis(20), description).await.is_err());
+    assert_eq!(record_writer.tracker.in_flight(), 1);
 }
 
 #[tokio::test]
