@@ -50,10 +50,12 @@ class CaughtUp(ReplicateTest):
         for engines in (("postgres", "postgres"), ("mysql", "mysql")):
             source, target = self.pair(*engines)
             printed = self.start(source, target)
-            source.run("ALTER TABLE orders RENAME TO sales; DROP TABLE other")
+            source.run("ALTER TABLE orders RENAME TO sales")
+            self.assertNotIn("again", self.replicate(source, target))
+            self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 2)
+            source.run("DROP TABLE other")
             self.assertNotIn("again", self.replicate(source, target) + self.replicate(source, target))
             self.paste("Verify", printed, "--recheck 0s")
-            self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 2)
             listed = self.server.rest("GET", f"/highwater/v1/connectors/{source.name}/tables")["tables"]
             self.assertEqual([entry["table"] for entry in listed], [source.table("sales")])
 
