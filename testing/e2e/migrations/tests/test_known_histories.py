@@ -12,6 +12,9 @@ START = "create_table t int short; insert t; catch_up"
 HISTORIES = {
     "a new column takes the name of a dropped one": f"""source=postgres target=postgres; {START}
         add_column t c int null; fill t c; catch_up; drop_column t a; wait; rename_column t c a; insert t""",
+    "a partition is dropped after a row under another column name": """source=postgres target=postgres checks=rare
+        create_partitioned p int int; create_partition v p 0; create_partition w p 1; insert p; insert p; catch_up
+        stop_source; rename_column p a c; update p b min; rename_column p c a; drop_table v""",
 }
 
 
