@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::Cell;
 use highwater_cdc::columns::{ColumnName, Followed, SourceTable};
 use highwater_cdc::encode::json_type;
+use highwater_cdc::filter::{Engine, WorkTable};
 use highwater_cdc::schema::{
     At, ColumnSchema, Key, ObservedColumns, SchemaChange, SchemaHistory, TableSchema,
 };
@@ -96,10 +97,11 @@ impl<'a> Shape<'a> {
             computed_from: column.inputs.clone(),
             ..ColumnName::default()
         });
+        let related = related_tables(name, definition);
         let table = SourceTable {
             table: &name.to_string(),
             names: std::slice::from_ref(&plain),
-            related: &[],
+            related: &related,
             identity: &identity(definition),
             columns: &named.collect::<Vec<_>>(),
         };
@@ -107,6 +109,8 @@ impl<'a> Shape<'a> {
         let columns = definition.columns.iter().map(|column| {
             let mut schema = column.schema(settings.is_bigint_precise);
             let length = if let Kind::Text(length) = column.kind { length } else { None };
+            schema.is_excluded |=
+                column.id.as_ref().is_some_and(|id| definition.withheld.contains(id));
             followed.rules.apply(
                 &plain,
                 &mut schema,
@@ -176,6 +180,20 @@ impl<'a> Shape<'a> {
             Table { name: name.clone(), schema: schema.of_binlog(), has_modes: modes.is_some() };
         Ok(Described { table, change: resolved.change, is_fresh: resolved.fresh })
     }
+}
+
+/// Returns the other tables whose exclusions and masks apply, because this table holds their rows.
+fn related_tables(name: &TableName, definition: &Definition) -> Vec<String> {
+    let mut related = Vec::from_iter(definition.former_name.clone());
+    if WorkTable::recognize(Engine::MySql, &name.database, &name.table).is_some() {
+        // The tools add prefixes and suffixes to the original's name, so any run of its parts may be it.
+        let parts: Vec<&str> = name.table.split(['_', '!']).collect();
+        for first in 0..parts.len() {
+            let runs = (first..parts.len()).map(|last| parts[first..=last].join("_"));
+            related.extend(runs.map(|table| format!("{}.{table}", name.database)));
+        }
+    }
+    related
 }
 
 fn identity(definition: &Definition) -> TableIdentity {

@@ -83,6 +83,8 @@ impl Definition {
         let names: HashSet<String> =
             new.visible().map(|column| column.name.to_lowercase()).collect();
         (names.len() == new.columns.len()).then_some(())?;
+        new.vacant_names.extend(self.visible().map(|column| column.name.to_lowercase()));
+        new.vacant_names.retain(|name| !names.contains(name));
         new.key = match &alteration.primary_key {
             Some(key) => {
                 let spelled = |name: &String| Some(new.columns[new.position(name)?].name.clone());
@@ -225,9 +227,9 @@ impl Definition {
             let id = kept.and_then(|old| old.id.clone());
             column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
         }
-        self.id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
-        self.dropped_columns.clone_from(&prior.dropped_columns);
-        self.linked()
+        let id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
+        let Self { columns, key, has_prefix_key, row_end, is_untraced, .. } = self;
+        Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }.linked()
     }
 
     /// Replaces the names among the inputs of generated columns with ids, and removes other words.

@@ -37,10 +37,13 @@ impl Definition {
         (!key.eq(new.key.iter().cloned().map(Some))).then(|| "its key changed".to_owned())
     }
 
-    /// Returns true if a name of this definition belongs to another column in `new`.
+    /// Returns true if a column of `new` takes a name that another column has or had. Consumers that
+    /// know only names then have the other column's values under it.
     pub(crate) fn has_name_reused_by(&self, new: &Self) -> bool {
-        self.visible()
-            .any(|old| new.position(&old.name).is_some_and(|index| new.columns[index].id != old.id))
+        new.visible().any(|column| match self.position(&column.name) {
+            Some(index) => self.columns[index].id != column.id,
+            None => self.vacant_names.contains(&column.name.to_lowercase()),
+        })
     }
 
     /// Returns true if both definitions read a row event alike, as far as their types are certain.

@@ -278,6 +278,16 @@ pub struct Definition {
     /// The ids of the columns that logged statements dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dropped_columns: Vec<String>,
+    /// The names, in lower case, that dropped or renamed columns had and that no column has now.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) vacant_names: Vec<String>,
+    /// The ids of columns whose rule was removed while DDL was still unread. They stay hidden until
+    /// the stream has reached their present names, which a new rule may match.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) withheld: Vec<String>,
+    /// The name whose column rules still apply to a table that another table replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former_name: Option<String>,
     /// Whether even the names and the order of the columns are estimates.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_untraced: bool,

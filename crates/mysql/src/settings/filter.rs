@@ -39,7 +39,7 @@ impl Filter {
         self.has_database(&name.database) && self.tables.accepts(&name.plain())
     }
 
-    fn is_work_table(&self, name: &TableName) -> bool {
+    pub(crate) fn is_work_table(&self, name: &TableName) -> bool {
         WorkTable::recognize(Engine::MySql, &name.database, &name.table).is_some()
             && !self.tables.include.spells_out(&name.plain(), &name.table)
     }

@@ -172,12 +172,34 @@ impl Tracker {
 
     /// Responds to changed column rules. The result must be stored before the tables are described,
     /// because a new description no longer shows that a column was hidden.
-    pub(super) fn review_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
+    pub(super) async fn review_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         for (name, known) in cx.state.tables().clone() {
-            if let Some(definition) = known.traced() {
-                let shape = self.shape_at(cx, location, &name, definition);
-                self.review(cx, &name, &shape, location)?;
+            let Some(definition) = known.traced() else { continue };
+            let shape = self.shape_at(cx, location, &name, definition);
+            self.review(cx, &name, &shape, location)?;
+            let revealed = shape.followed.revealed;
+            if !revealed.is_empty() && !known.is_listed_as(&self.catalog.listed(&name).await?) {
+                let columns = definition.visible().filter(|column| revealed.contains(&column.name));
+                let mut definition = definition.clone();
+                definition.withheld.extend(columns.filter_map(|column| column.id.clone()));
+                self.store(cx, &name, Some(Known::of(definition)));
             }
+        }
+        Ok(())
+    }
+
+    /// Releases a table's withheld columns if the dictionary has the same columns under this name.
+    pub(super) async fn release_withheld(
+        &mut self,
+        cx: &mut Context,
+        name: &TableName,
+    ) -> Result<()> {
+        let Some(known) = cx.state.tables().get(name) else { return Ok(()) };
+        if let Some(definition) = known.definition().filter(|table| !table.withheld.is_empty())
+            && let released = Known::of(Definition { withheld: Vec::new(), ..definition.clone() })
+            && released.is_listed_as(&self.catalog.listed(name).await?)
+        {
+            self.store(cx, name, Some(released));
         }
         Ok(())
     }

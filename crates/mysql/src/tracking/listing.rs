@@ -106,7 +106,7 @@ impl Tracker {
         if cx.offset.is_first {
             self.empty_missing_tables(cx, vantage).await?;
         }
-        self.review_all(cx, &vantage.location)
+        self.review_all(cx, &vantage.location).await
     }
 
     /// Compares all tables with the dictionary, after the stream has caught up.
@@ -231,7 +231,7 @@ impl Tracker {
             };
         };
         if known.is_listed_as(&self.catalog.listed(name).await?) {
-            return Ok(());
+            return self.release_withheld(cx, name).await;
         }
         let outlook = self.catalog.outlook(name, &vantage.start).await?;
         let stale = |cx: &Context, reason| Stale::changed(cx, name, &vantage.location, reason);
@@ -239,7 +239,7 @@ impl Tracker {
             Drift::None => return Ok(()),
             Drift::Refined(new) => {
                 self.store(cx, name, Some(new));
-                return Ok(());
+                return self.release_withheld(cx, name).await;
             }
             Drift::Gone if vantage.is_current => {
                 return self.vacate(cx, name, Some(stale(cx, GONE)));
@@ -249,6 +249,7 @@ impl Tracker {
             Drift::Altered(_) if !vantage.is_current => UNLOGGED,
             Drift::Altered(new) => {
                 self.store(cx, name, Some(new));
+                self.release_withheld(cx, name).await?;
                 UNLOGGED
             }
         };

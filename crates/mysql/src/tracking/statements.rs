@@ -1,8 +1,9 @@
 //! Follows logged statements: DDL, and writes that were logged as text.
 
 use highwater_cdc::Op;
+use highwater_cdc::schema::{SchemaChange, new_id};
 use highwater_cdc::settings::ChangeHandling;
-use highwater_cdc::source::{NoRow, TableJobs};
+use highwater_cdc::source::{Name as _, NoRow, TableJobs};
 use highwater_connector::TableDescription;
 
 use super::known::Settled;
@@ -35,6 +36,8 @@ struct Predecessor {
     known: Option<Known>,
     /// The table's snapshots, if it was renamed and consumers follow it to its new name.
     jobs: Option<TableJobs<Cursor>>,
+    /// Whether the table that had the name ends here, as far as consumers are concerned.
+    ends_occupant: bool,
 }
 
 impl Tracker {
@@ -60,15 +63,12 @@ impl Tracker {
         }
         let statement = &mut Statement { open, event, text: &text, has_values };
         // In a swap, each name is both taken and given, so all tables are looked up first.
-        let predecessors: Vec<_> = plan.0.iter().map(|change| predecessor(cx, change)).collect();
+        let predecessors: Vec<_> =
+            plan.0.iter().map(|change| predecessor(cx, &plan, change)).collect();
         for (change, predecessor) in plan.0.iter().zip(predecessors) {
             if !cx.settings.filter.matches(&change.name) {
-                follow_departed(
-                    cx,
-                    change,
-                    predecessor.known,
-                    &statement.open.id_origin(&change.name),
-                );
+                let origin = statement.open.id_origin(&change.name);
+                follow_departed(cx, &plan, change, predecessor.known.as_ref(), &origin);
             } else if !change.is_gone() {
                 self.follow(cx, statement, change, predecessor).await?;
             }
@@ -100,17 +100,18 @@ impl Tracker {
         cx: &mut Context,
         statement: &mut Statement<'_>,
         change: &TableChange,
-        Predecessor { known: source, jobs }: Predecessor,
+        Predecessor { known: source, jobs, ends_occupant }: Predecessor,
     ) -> Result<()> {
         let name = &change.name;
         let settled = self.settle(cx, statement.open, change, source.as_ref()).await?;
         let old = cx.state.tables().get(name).cloned();
         let is_delivered = cx.output.history.knows(&name.to_string());
-        if matches!(change.fate, Fate::Created { .. }) && !cx.shared().is_per_table {
-            // CREATE OR REPLACE drops the earlier table.
-            if let Some(old) = old.as_ref().and_then(Known::definition) {
-                self.announce_removal(cx, statement, name, Some(old), false)?;
-            }
+        if let Some(old) = old.as_ref().and_then(Known::definition).filter(|_| ends_occupant)
+            && let Some(change) = self.describe_drop(cx, statement.open, name, old)
+        {
+            let (table, ddl) =
+                (Table::without_columns(cx, name)?, Ddl { logged: None, change: Some(&change) });
+            statement.open.emit_ddl(cx, &table, &ddl, statement.event)?;
         }
         if settled.known == Known::Sequence {
             self.vacate(cx, name, None)?;
@@ -129,8 +130,10 @@ impl Tracker {
         }
         self.disturb(name);
         self.store(cx, name, Some(settled.known.clone()));
+        self.release_withheld(cx, name).await?;
         cx.warnings.clear(code::TABLE_CHANGED, name);
-        self.announce(cx, statement, change, &settled.known)?;
+        let known = cx.state.tables().get(name).cloned().unwrap_or(Known::Unknown);
+        self.announce(cx, statement, change, &known)?;
         let reason = match source.filter(|_| is_continued) {
             Some(source) => change.stale_reason(&source, &settled, consumers(cx)),
             None if old.is_some() || is_delivered => Some(change.replacement_reason().to_owned()),
@@ -184,6 +187,7 @@ impl Tracker {
             id.and_then(|id| history.by_id(id)).or_else(|| history.newest(&name.to_string()));
         let shape = known.traced().map(|definition| Self::newest_shape(cx, name, definition));
         let hides = earlier.as_deref().is_some_and(has_hidden_columns)
+            || known.definition().is_some_and(|definition| !definition.withheld.is_empty())
             || shape.as_ref().map_or(!cx.shared().options.columns.is_empty(), |shape| {
                 !shape.followed.hidden.is_empty()
             });
@@ -237,39 +241,35 @@ impl Tracker {
         }
         self.store(cx, name, None);
         let dropped = old.definition().filter(|_| change.fate == Fate::Dropped);
-        self.announce_removal(cx, statement, name, dropped, !is_withheld(cx, name))?;
+        let change = dropped.and_then(|table| self.describe_drop(cx, statement.open, name, table));
+        if change.is_some() || !is_withheld(cx, name) {
+            let Statement { open, event, text, has_values } = statement;
+            // The text may quote a value of a column that is hidden under the table's new name.
+            let logged =
+                Some(*text).filter(|_| !*has_values || cx.shared().options.columns.is_empty());
+            let (table, ddl) =
+                (Table::without_columns(cx, name)?, Ddl { logged, change: change.as_ref() });
+            open.emit_schema_change(cx, &table, &ddl.statement(name), event);
+            open.emit_ddl(cx, &table, &ddl, event)?;
+        }
         let stale = Stale::changed(cx, name, &statement.open.end, "it was dropped or renamed");
         self.vacate(cx, name, Some(stale))
     }
 
-    /// Writes the records of a statement that drops a table, or else renames it away. Unless
-    /// `is_required`, a table without a description gets none.
-    fn announce_removal(
+    /// Stores the last description of a dropped table. Returns `None` if it has no earlier one.
+    fn describe_drop(
         &self,
         cx: &mut Context,
-        Statement { open, event, text, has_values }: &mut Statement<'_>,
+        open: &Open,
         name: &TableName,
-        dropped: Option<&Definition>,
-        is_required: bool,
-    ) -> Result<()> {
-        let (history, at) =
-            (&mut cx.output.history, (&*self.era.position(open.position()), open.index));
-        let hides = history.newest(&name.to_string()).as_deref().is_some_and(has_hidden_columns);
-        let resolved = dropped
-            .and_then(|table| history.drop_table(&name.to_string(), table.id.as_deref(), at));
-        if let Some(resolved) = resolved.as_ref().filter(|resolved| resolved.fresh) {
+        table: &Definition,
+    ) -> Option<SchemaChange> {
+        let at = (&*self.era.position(open.position()), open.index);
+        let resolved = cx.output.history.drop_table(&name.to_string(), table.id.as_deref(), at)?;
+        if resolved.fresh {
             cx.output.description(&resolved.description, open.after(open.index));
         }
-        if resolved.is_none() && !is_required {
-            return Ok(());
-        }
-        let table = Table::without_columns(cx, name)?;
-        let change = resolved.as_ref().and_then(|resolved| resolved.change.as_ref());
-        // The text of CREATE OR REPLACE belongs to the new table, which may have hidden columns.
-        let is_quoted = !*has_values || !hides && dropped.is_none();
-        let ddl = Ddl { logged: Some(*text).filter(|_| is_quoted), change };
-        open.emit_schema_change(cx, &table, &ddl.statement(name), event);
-        open.emit_ddl(cx, &table, &ddl, event)
+        resolved.change
     }
 
     /// Responds to writes and function calls that were logged as text instead of row events.
@@ -334,27 +334,61 @@ const fn has_hidden_columns(description: &TableDescription) -> bool {
 }
 
 /// Looks up the table that a change starts from, and takes what moves with it.
-fn predecessor(cx: &mut Context, change: &TableChange) -> Predecessor {
-    let Some(source) = change.source() else { return Predecessor::default() };
+fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecessor {
+    let (follows_ids, filter) = (cx.shared().follows_ids, &cx.settings.filter);
+    let Some(source) = change.source() else {
+        // CREATE OR REPLACE drops the earlier table.
+        return Predecessor { ends_occupant: !cx.shared().is_per_table, ..Predecessor::default() };
+    };
+    // An online rebuild retires the table under a name whose later drop is not captured.
+    // A table with hidden columns is not ended, so that they stay hidden wherever the rebuild moves them.
+    let hides = cx
+        .output
+        .history
+        .newest(&change.name.to_string())
+        .as_deref()
+        .is_some_and(has_hidden_columns);
+    let ends_occupant = follows_ids
+        && !hides
+        && plan
+            .successor(&change.name)
+            .is_some_and(|to| filter.is_work_table(to) && !filter.matches(to));
     let Some(known) = cx.state.tables().get(source).cloned() else {
         let departed = cx.state.header().own.departed.get(&source.to_string());
-        return Predecessor { known: departed.cloned().map(Known::of), jobs: None };
+        return Predecessor { known: departed.cloned().map(Known::of), jobs: None, ends_occupant };
     };
-    let is_followed =
-        cx.shared().follows_ids && change.is_renamed() && cx.settings.filter.matches(&change.name);
-    Predecessor { known: Some(known), jobs: is_followed.then(|| cx.jobs.remove(source)) }
+    let is_followed = follows_ids && change.is_renamed() && filter.matches(&change.name);
+    Predecessor {
+        known: Some(known),
+        jobs: is_followed.then(|| cx.jobs.remove(source)),
+        ends_occupant,
+    }
 }
 
 /// Follows a change of a name that is not captured, if its table has had hidden columns.
-fn follow_departed(cx: &mut Context, change: &TableChange, source: Option<Known>, origin: &str) {
+fn follow_departed(
+    cx: &mut Context,
+    plan: &Plan,
+    change: &TableChange,
+    source: Option<&Known>,
+    origin: &str,
+) {
     let hides = |table: &&Definition| {
         let described = table.id.as_deref().and_then(|id| cx.output.history.by_id(id));
-        described.as_deref().is_some_and(has_hidden_columns)
+        table.former_name.is_some() || described.as_deref().is_some_and(has_hidden_columns)
     };
-    let table = source.as_ref().and_then(Known::definition).filter(hides).map(|old| {
+    let table = source.and_then(Known::definition).filter(hides).map(|old| {
         let untraced = || Definition { is_untraced: true, ..old.clone() };
-        let mut table = change.predict(source.as_ref(), origin).unwrap_or_else(untraced);
+        let mut table = change.predict(source, origin).unwrap_or_else(untraced);
         table.columns.iter_mut().for_each(|column| column.default = None);
+        // Consumers discard a table that another replaces, so it can return only as a new one.
+        let is_replaced = |name: &&TableName| {
+            cx.settings.filter.matches(name)
+                && plan.0.iter().any(|other| other.name == **name && !other.is_gone())
+        };
+        if let Some(former) = change.source().filter(is_replaced) {
+            (table.id, table.former_name) = (Some(new_id(&[origin])), Some(former.plain()));
+        }
         table
     });
     let name = change.name.to_string();

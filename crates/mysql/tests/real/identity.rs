@@ -91,6 +91,9 @@ async fn consumers_that_know_only_names_get_a_renamed_table_again() {
     assert!(pipeline.copy_of("t").is_empty());
     during_a_stop(&mut pipeline, "ALTER TABLE u CHANGE a b INT, CHANGE b a INT").await;
     pipeline.assert_copied("u", &["id", "a", "b"]);
+    let steps = "ALTER TABLE u ADD c INT; UPDATE u SET c = 500; ALTER TABLE u DROP a; ALTER TABLE u RENAME COLUMN c TO a";
+    during_a_stop(&mut pipeline, steps).await;
+    pipeline.assert_copied("u", &["id", "a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,7 +110,8 @@ async fn a_name_that_is_used_again_gets_a_new_id() {
         "t: column_dropped a, column_added a",
         "t: table_dropped",
         "t: table_created",
-        "t: table_created, table_replaced",
+        "t: table_dropped",
+        "t: table_created",
     ];
     assert_eq!(actions(&pipeline), expected);
     assert!(pipeline.copy_of("t").is_empty());
@@ -262,6 +266,29 @@ async fn warnings_appear_and_clear_while_the_task_runs() {
         pipeline.db.run("SHOW VARIABLES LIKE 'innodb_native_foreign_keys'").len() == 1;
     let warns = |pipeline: &Pipeline| pipeline.fact("warnings").contains(code::CASCADE);
     pipeline.until(|pipeline| warns(pipeline) != logs_cascades).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hidden_values_stay_hidden_in_other_tables_and_under_a_rewritten_rule() {
+    let setup =
+        "CREATE TABLE t (id INT PRIMARY KEY, card TEXT); INSERT INTO t VALUES (1, 'secret')";
+    let settings = [
+        FOLLOW,
+        ("table.include.list", r"$DB\..*,$DB._t_gho"),
+        ("column.exclude.list", "$DB.t.card"),
+    ];
+    let mut pipeline = Pipeline::started(Server::shared(true), setup, &settings).await;
+    let rebuild = "CREATE TABLE _t_gho LIKE t; INSERT INTO _t_gho SELECT * FROM t; \
+                   RENAME TABLE t TO _t_del, _t_gho TO t; RENAME TABLE _t_del TO archive";
+    during_a_stop(&mut pipeline, rebuild).await;
+    pipeline.assert_copied("archive", &["id"]);
+    pipeline.db.run("DROP TABLE archive");
+    pipeline.sync().await.unwrap();
+    pipeline.set("column.exclude.list", "$DB.t.pan");
+    let rename = "INSERT INTO t VALUES (2, 'secret'); ALTER TABLE t RENAME COLUMN card TO pan";
+    during_a_stop(&mut pipeline, rename).await;
+    pipeline.assert_copied("t", &["id"]);
+    assert!(!log_contains(&pipeline, "secret"));
 }
 
 /// Removes the fields that release 0.2.0 does not write.
