@@ -153,7 +153,11 @@ async fn an_unlogged_alter_is_noticed_by_a_row_a_start_a_snapshot_and_a_barrier(
         match occasion {
             "row" => drop(pipeline.db.run(INSERT)),
             "start" => pipeline.stop(),
-            "snapshot" => pipeline.request(json!({ "tables": ["t"] })).await.unwrap(),
+            "snapshot" => {
+                pipeline.request(json!({ "tables": ["t"] })).await.unwrap();
+                // The request is stored before the status shows it, so `sync` may not wait for it.
+                pipeline.until(|pipeline| snapshots(pipeline) == 2).await.unwrap();
+            }
             _ => pipeline.barrier().await,
         }
         pipeline.sync().await.unwrap();
