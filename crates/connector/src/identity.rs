@@ -25,6 +25,10 @@ pub struct TableIdentity {
     /// Whether the table was dropped. Such a description repeats the table's last columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_dropped: bool,
+    /// Whether the name already meant another table when this one was dropped. Lookups by name must
+    /// skip such a description.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_displaced: bool,
 }
 
 impl TableIdentity {
@@ -131,6 +135,9 @@ pub struct HiddenColumn {
     /// The names that an include list has omitted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlisted: Vec<QualifiedColumn>,
+    /// The name under which the column was delivered, if the include list still has only that one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub listed_as: Option<QualifiedColumn>,
     /// The hidden columns whose values this column may hold: it may be one of them under another
     /// name, or it is computed from them.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -78,7 +78,10 @@ impl ColumnRules {
                 memory.inherit(&other);
             }
         }
-        let hidden = memory.finish();
+        let mut hidden = memory.finish();
+        for column in &mut hidden {
+            column.listed_as = own.as_ref().and_then(|own| self.listed_name(own, column));
+        }
         let warnings = hidden.iter().filter_map(|column| self.warning(table, column)).collect();
         let revealed = own.map(|own| revealed(&own, table, &hidden)).unwrap_or_default();
         let remembered =
@@ -118,8 +121,37 @@ impl ColumnRules {
         column
     }
 
+    /// Returns the listed name of a column that a rename has taken off the include list.
+    fn listed_name(
+        &self,
+        before: &TableDescription,
+        column: &HiddenColumn,
+    ) -> Option<QualifiedColumn> {
+        column.id.as_ref()?;
+        let delivered = before.columns.iter().find(|old| old.id == column.id && !old.key);
+        let delivered = delivered.map(|old| QualifiedColumn {
+            table: name_parts(&before.table).join("."),
+            column: old.name.clone(),
+        });
+        let remembered = before.identity.hidden.iter().find(|old| old.id == column.id);
+        let name = remembered.and_then(|old| old.listed_as.clone()).or(delivered)?;
+        let is_unlisted =
+            column.is_excluded && column.matched.is_empty() && column.suspected.is_empty();
+        (is_unlisted && self.filter.include.matches(&name.to_string())).then_some(name)
+    }
+
     fn warning(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> Option<String> {
         let present = self.by_name(table, &column.name);
+        if let Some(former) = &column.listed_as
+            && column.position.is_some()
+            && is_hidden(&present)
+        {
+            let name = format!("{}.{}", table.table, column.name);
+            return Some(format!(
+                "column {name} is no longer delivered, because column.include.list has only its former \
+                 name {former}; add {name} to column.include.list"
+            ));
+        }
         if column.position.is_none() || is_hidden(&present) && column.suspected.is_empty() {
             return None;
         }

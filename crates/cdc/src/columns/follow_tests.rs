@@ -253,3 +253,15 @@ fn a_rule_with_the_new_name_hides_changes_that_are_read_again() {
     source.position = before_rename;
     assert_eq!(source.observe("s.t", seen("T", "1=id 2=a 3=ssn")), "id a");
 }
+
+#[test]
+fn a_rename_that_takes_a_column_off_the_include_list_is_reported() {
+    let mut source = Source::with("column.include.list", "s.t.(id|a)");
+    source.observe("s.t", seen("T", "1=id 2=a"));
+    for _ in 0..2 {
+        assert_eq!(source.observe("s.t", seen("T", "1=id 2=b")), "id");
+        assert!(source.followed().warnings[0].contains("add s.t.b to column.include.list"));
+    }
+    source.configure("column.include.list", "s.t.(id|a|b)");
+    assert_eq!(source.observe("s.t", seen("T", "1=id 2=b")), "id b");
+}

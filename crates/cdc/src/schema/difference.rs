@@ -18,6 +18,9 @@ pub struct SchemaChange {
     /// The partitioned tables that contain the table after the change, nearest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<Parent>,
+    /// Whether the dropped table's name already means another table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_displaced: bool,
     /// The differences, in the order of the variants of [`SchemaAction`].
     pub actions: Vec<SchemaAction>,
 }
@@ -88,14 +91,19 @@ impl SchemaChange {
             }
             _ => vec![SchemaAction::TableCreated],
         };
-        (!actions.is_empty()).then(|| Self {
+        (!actions.is_empty()).then(|| Self::of(after, actions))
+    }
+
+    pub(super) fn of(after: &TableDescription, actions: Vec<SchemaAction>) -> Self {
+        Self {
             table: after.table.clone(),
             table_id: after.identity.id.clone(),
             version: after.version,
             columns: after.columns.clone(),
             parents: after.identity.parents.clone(),
+            is_displaced: after.identity.is_displaced,
             actions,
-        })
+        }
     }
 
     /// Returns true if the only change is that the table is described for the first time.

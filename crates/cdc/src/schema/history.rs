@@ -82,7 +82,7 @@ impl SchemaHistory {
 
     /// Returns the newest version under a name, even if its table was later renamed or dropped.
     pub fn newest(&self, table: &str) -> Option<Arc<TableDescription>> {
-        self.named(table).iter().max_by_key(|known| known.version).cloned()
+        self.holders(table).max_by_key(|known| known.version).cloned()
     }
 
     /// Returns the newest version of the table with this id, under any name.
@@ -109,7 +109,9 @@ impl SchemaHistory {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
         let is_current = |known: &&Arc<TableDescription>| {
-            fits(known, table, &seen) && !self.proves_late_drop(known, &seen)
+            fits(known, table, &seen)
+                && !self.proves_late_drop(known, &seen)
+                && !self.has_lost_name(known, at)
         };
         if let Some(description) = own.as_ref().filter(is_current) {
             let description = Arc::clone(description);
@@ -118,15 +120,23 @@ impl SchemaHistory {
         let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
         let fresh = stored.is_none();
         let description = stored.unwrap_or_else(|| self.add(table, seen, at, own.as_deref()));
-        let replaced = self.occupant(table, at).filter(|other| match &own {
-            Some(own) => own.table != table && other.identity.id != own.identity.id,
-            None => true,
-        });
+        let returns =
+            own.as_ref().is_some_and(|own| own.table == table && self.has_lost_name(own, at));
+        let replaced = if returns {
+            self.named_before(table, at)
+        } else {
+            self.occupant(table, at).filter(|other| {
+                own.as_ref()
+                    .is_none_or(|own| own.table != table && other.identity.id != own.identity.id)
+            })
+        };
         let before = own.clone().or_else(|| replaced.clone());
         let mut change = SchemaChange::between(before.as_deref(), &description);
-        if let (Some(change), Some(_), Some(other)) = (&mut change, own, replaced) {
-            // The first action is the rename.
-            change.actions.insert(1, SchemaAction::TableReplaced { id: other.identity.id.clone() });
+        if let Some(other) = replaced.filter(|_| own.is_some()) {
+            let change = change.get_or_insert_with(|| SchemaChange::of(&description, Vec::new()));
+            // It follows the rename, if there is one.
+            let action = SchemaAction::TableReplaced { id: other.identity.id.clone() };
+            change.actions.insert(usize::from(!returns).min(change.actions.len()), action);
         }
         Resolved { description, fresh, before, change }
     }
@@ -137,6 +147,7 @@ impl SchemaHistory {
         let before = self.previous(table, id, at).filter(|known| !known.identity.is_dropped)?;
         let mut identity = TableIdentity { is_dropped: true, ..before.identity.clone() };
         identity.id = identity.id.or_else(|| id.map(str::to_owned));
+        identity.is_displaced = self.has_lost_name(&before, at);
         let is_this_drop = |known: &&Arc<TableDescription>| {
             known.identity.is_dropped && known.identity.id == identity.id
         };
@@ -173,7 +184,7 @@ impl SchemaHistory {
 
     /// Returns the newest version under a name that begins before `at`.
     pub(crate) fn named_before(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
-        let below = self.named(table).iter().filter(|known| begins(known) < at);
+        let below = self.holders(table).filter(|known| begins(known) < at);
         below.max_by_key(|known| (begins(known), known.version)).cloned()
     }
 
@@ -207,6 +218,17 @@ impl SchemaHistory {
         Some(latest).filter(|known| known.table == table && !known.identity.is_dropped)
     }
 
+    /// Returns the versions under a name, except the drops of tables that had lost it.
+    fn holders(&self, table: &str) -> impl Iterator<Item = &Arc<TableDescription>> + use<'_> {
+        self.named(table).iter().filter(|known| !known.identity.is_displaced)
+    }
+
+    /// Returns true if another table has had this version's name since.
+    fn has_lost_name(&self, known: &TableDescription, at: At<'_>) -> bool {
+        let holder = self.named_before(&known.table, at).and_then(|last| last.identity.id.clone());
+        holder.is_some() && known.identity.id.is_some() && holder != known.identity.id
+    }
+
     fn named(&self, table: &str) -> &[Arc<TableDescription>] {
         self.by_name.get(table).map_or(&[], Vec::as_slice)
     }
@@ -235,9 +257,10 @@ impl SchemaHistory {
         let revision = newest.map_or(0, |newest| {
             newest.map_or(1, |known| known.identity.revision.saturating_add(1))
         });
+        let last_version = self.named(table).iter().map(|known| known.version).max();
         let description = Arc::new(TableDescription {
             table: table.to_owned(),
-            version: self.newest(table).map_or(1, |known| known.version.saturating_add(1)),
+            version: last_version.unwrap_or(0).saturating_add(1),
             from_position: position.to_owned(),
             from_index: index,
             columns: seen.columns,

@@ -90,6 +90,9 @@ impl Script<'_> {
             SchemaAction::TableReplaced { .. } => {
                 self.remarks.push(format!("{table} replaces another table of that name"));
             }
+            SchemaAction::TableDropped if self.change.is_displaced => {
+                self.remarks.push(format!("the table that {table} replaced was dropped"));
+            }
             SchemaAction::TableDropped => self.sql.push(format!("DROP TABLE {table}")),
             SchemaAction::PartitionDetached { parents } => {
                 let parent = parents.first().map(|parent| dialect.table(&parent.table));

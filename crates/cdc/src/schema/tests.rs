@@ -210,3 +210,25 @@ fn a_drop_that_is_proved_later_gets_a_version_but_no_event() {
     assert!(proved.fresh && proved.change.is_none());
     assert!(!history.resolve("s.t", dropping(seen("T", "1=id"), "2"), ("4", 0)).fresh);
 }
+
+#[test]
+fn the_drop_of_a_replaced_table_leaves_the_name_to_its_successor() {
+    let mut history = SchemaHistory::default();
+    history.resolve("s.t", seen("A", "1=id"), ("1", 0));
+    history.resolve("s.t", seen("B", "1=id"), ("2", 0));
+    let change = history.drop_table("s.t", Some("A"), ("3", 0)).unwrap().change.unwrap();
+    assert!(change.statement(Dialect::Postgres).starts_with("--"));
+    assert_eq!(history.newest("s.t").unwrap().identity.id.as_deref(), Some("B"));
+    assert!(!history.resolve("s.t", seen("B", "1=id"), ("4", 0)).fresh);
+    assert_eq!(history.resolve("s.t", seen("B", "1=id 2=b"), ("5", 0)).description.version, 4);
+}
+
+#[test]
+fn a_table_that_takes_its_name_back_replaces_the_other() {
+    let mut history = SchemaHistory::default();
+    history.resolve("s.t", seen("A", "1=id"), ("1", 0));
+    history.resolve("s.t", seen("B", "1=id"), ("2", 0));
+    let actions = history.resolve("s.t", seen("A", "1=id"), ("3", 0)).change.unwrap().actions;
+    assert_eq!(actions, [SchemaAction::TableReplaced { id: Some("B".to_owned()) }]);
+    assert!(!history.resolve("s.t", seen("A", "1=id"), ("4", 0)).fresh);
+}
