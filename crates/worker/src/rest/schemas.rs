@@ -243,14 +243,14 @@ fn plugins() -> Value {
     let both = json!({ "definition": reference("Definition"), "value": reference("Value") });
     let validation = json!({
         "name": text(), "error_count": number(), "groups": list(text()),
-        "configs": list(object(both, &[])),
+        "configs": list(object(both, &[])), "highwater": ours(),
     });
     json!({
         "Plugins": list(object(plugin, &["version"])),
         "Definition": object(definition, &[]),
         "Definitions": list(reference("Definition")),
         "Value": object(value, &[]),
-        "Validation": object(validation, &[]),
+        "Validation": object(validation, &["highwater"]),
     })
 }
 
