@@ -326,7 +326,7 @@ def shown(both):
     """A connector that runs, seen from all sides."""
     both.call("PUT", "/connectors/shop/config", source(both))
     both.until("shop", state("RUNNING", "RUNNING"))
-    both.eventually("GET", "/connectors/shop/offsets", lambda body: body.get("offsets"))
+    both.eventually("GET", "/connectors/shop/offsets", lambda body: both.input() in str(body.get("offsets")))
     both.eventually("GET", "/connectors/shop/topics", lambda body: body.get("shop", {}).get("topics"))
     for path in CONNECTOR_PATHS:
         both.call("GET", f"/connectors/shop{path}")
