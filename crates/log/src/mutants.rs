@@ -1,7 +1,7 @@
 //! Mutation testing (rule T3). Every sync and truncation in the log has a name. A test run can skip
 //! one by name, to check that a test detects the omission.
 //!
-//! `testing/mutants_log.py` finds the calls, requires a name on each, and runs the mutants one at a
+//! `testing/stress/mutants_log.py` finds the calls, requires a name on each, and runs the mutants one at a
 //! time.
 
 /// Wraps a named sync or truncation. With the `mutants` feature, the call that `HW_MUTANT` names is
