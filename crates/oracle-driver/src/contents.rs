@@ -23,16 +23,16 @@ const OF_ROWS: &str = "OPERATION_CODE IN (1, 2, 3, 9, 10, 11, 28, 29, 68, 70, 71
 /// INTERNAL rows that end a statement on large objects (Debezium dbz#1735).
 const OF_STATEMENT_ENDS: &str = "OPERATION_CODE = 0 AND ROW_ID <> 'AAAAAAAAAAAAAAAAAA'";
 
-/// START, COMMIT and ROLLBACK.
+/// SQL condition that selects START, COMMIT and ROLLBACK rows.
 const OF_TRANSACTIONS: &str = "OPERATION_CODE IN (6, 7, 36)";
 
-/// Condition for DDL, excluding the frequent DDL of Oracle-maintained schemas.
+/// SQL condition that selects DDL rows, except the frequent DDL of Oracle-maintained schemas.
 const OF_DEFINITIONS: &str = "(OPERATION_CODE = 5 AND (SEG_OWNER IS NULL OR SEG_OWNER NOT IN ('SYS', 'SYSTEM', \
     'AUDSYS', 'XDB', 'OUTLN', 'DBSNMP', 'MDSYS', 'CTXSYS', 'ORDSYS', 'WMSYS', 'LBACSYS', 'OJVMSYS', \
     'GSMADMIN_INTERNAL', 'DVSYS', 'APPQOSSYS', 'DBSFWUSER', 'GGSYS', 'ANONYMOUS', 'REMOTE_SCHEDULER_AGENT', \
     'SYS$UMF', 'DIP', 'ORACLE_OCM', 'XS$NULL', 'ORDDATA', 'OLAPSYS', 'DVF', 'GGSHAREDCAP', 'VECSYS')))";
 
-/// `MISSING_SCN`.
+/// SQL condition that selects `MISSING_SCN` rows, which report missing redo.
 const OF_GAPS: &str = "OPERATION_CODE = 34";
 
 /// LogMiner's placeholder for an unknown user or owner.

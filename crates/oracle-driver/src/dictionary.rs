@@ -178,8 +178,8 @@ impl TableViews<'_> {
         })
     }
 
-    /// Reads a PDB's supplemental logging, which can exceed the root's. Users set up by earlier
-    /// releases lack the privilege, and get `None`.
+    /// Reads a PDB's supplemental logging level, which can exceed the root's. Database users that
+    /// were set up by earlier releases lack the privilege to read it, and get `None`.
     fn logging_of_pdb(&mut self) -> Result<SupplementalLogging, SessionError> {
         let query = Statement::select(
             "ALL_COLUMN, PRIMARY_KEY",

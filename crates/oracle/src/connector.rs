@@ -148,7 +148,7 @@ impl SourceConnector for OracleConnector {
     }
 
     /// Checks an offset change made through Kafka Connect's API. Forward moves are allowed, because
-    /// OSO's documented procedure makes them that way (rule P8).
+    /// the documented procedure of OSO's Oracle connector makes them through that API (rule P8).
     async fn check_plain_offset_change(
         &self,
         config: &Config,
@@ -223,8 +223,8 @@ impl SourceConnector for OracleConnector {
             .await
     }
 
-    /// Returns true: `cdc.on.decode.error` sets the policy, and `cdc.dlq.topic` holds the dead
-    /// letters.
+    /// Returns true, because this connector handles undecodable rows itself: `cdc.on.decode.error`
+    /// sets the policy, and `cdc.dlq.topic` holds the dead letters.
     fn has_own_error_handling(&self) -> bool {
         true
     }

@@ -13,7 +13,7 @@ pub(crate) const OFFSET_SKIPPED: &str = "OFFSET_SKIPPED";
 pub enum Code {
     /// CDC-1001: the database is unreachable or returned an unclassified error.
     TransientDatabase,
-    /// CDC-1002: a mining step failed too many times in a row.
+    /// CDC-1002: reading one range of redo failed too many times in a row.
     MiningStepRetry,
     /// CDC-2001: the logs of a thread do not cover the range.
     LogGap,
@@ -33,7 +33,8 @@ pub enum Code {
     MiningStalled,
     /// CDC-4004: a transaction is open for longer than allowed.
     TransactionTooOld,
-    /// CDC-5001: the database is not the offset's, or its configuration cannot be captured.
+    /// CDC-5001: the offset belongs to another database, or the database's configuration does not
+    /// allow capture.
     Topology,
     /// CDC-5002: a privilege is missing.
     Privilege,
@@ -42,11 +43,12 @@ pub enum Code {
     /// CDC-6002: an unrecognized DDL on a captured table. The code is reserved; no DDL text stops a
     /// task.
     UnsupportedDdl,
-    /// CDC-6003: a stored layout and the dictionary differ.
+    /// CDC-6003: a stored table definition differs from the data dictionary.
     SchemaMismatch,
-    /// CDC-6004: two names map to the same name.
+    /// CDC-6004: two different names map to the same output name, such as a topic.
     NameCollision,
-    /// CDC-7001: a released transaction has committed.
+    /// CDC-7001: a transaction that the connector had discarded as orphaned or too old has
+    /// committed.
     OrphanReleaseViolation,
     /// CDC-7002: a transaction has lost its session.
     OrphanTransaction,

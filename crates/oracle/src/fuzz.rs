@@ -81,8 +81,8 @@ fn line(input: &[u8]) {
     }
 }
 
-/// Checks that every statement that changes a table's object numbers or name also ends a mining
-/// step.
+/// Checks that every DDL statement that changes a table's object numbers or name also makes the
+/// miner stop reading and look up the captured objects again.
 fn ddl_class(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let changes = matches!(

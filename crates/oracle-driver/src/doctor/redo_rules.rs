@@ -67,8 +67,9 @@ fn switches(case: &RuleInput<'_>) -> Option<Finding> {
     ))
 }
 
-/// Returns the required redo retention in hours. It includes the journal threshold, because an
-/// unjournaled transaction holds the position back.
+/// Returns the required redo retention in hours. It includes the age at which an open transaction
+/// is copied to the journal topic, because until then a restart must reread that transaction's
+/// redo.
 fn needed_h(case: &RuleInput<'_>) -> u64 {
     DOWNTIME_H + case.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
 }

@@ -167,7 +167,8 @@ impl Table {
         Ok(())
     }
 
-    /// Keeps and sorts the unique indexes as a task would.
+    /// Keeps only the unique indexes on NOT NULL columns and sorts them by name, as a running task
+    /// does.
     fn settled(mut self) -> Self {
         let TableLayout { columns, unique_indexes, .. } = &mut self.layout;
         let is_required =

@@ -94,8 +94,8 @@ impl TableReader {
         Ok(())
     }
 
-    /// Returns the ROWID boundaries that split the rest of a table, after `frontier`, into ranges
-    /// of `blocks` blocks.
+    /// Returns the ROWID boundaries that split the rest of a table into ranges of `blocks` blocks.
+    /// `frontier` identifies the last row already read.
     pub(crate) fn cuts_after(
         &mut self,
         table: &TableName,

@@ -60,7 +60,7 @@ async fn a_misspelt_pluggable_database_and_a_missing_grant_stop_the_start() {
     assert!(error.code == "CDC-5002" && error.what.contains("GV$TRANSACTION"), "{error}");
 }
 
-/// An RDS tenant database works this way.
+/// Checks that no log files are added when mining inside a PDB, as in an RDS tenant database.
 #[tokio::test(flavor = "multi_thread")]
 async fn mining_inside_a_pdb_adds_no_log_files() {
     let rig = Rig::of(SimulationSettings { is_in_pdb: true, ..of_pdbs(1) });

@@ -16,8 +16,9 @@ pub struct BatchLimits {
 }
 
 impl BatchLimits {
-    /// Merges the transactions of one poll by clearing their boundaries. The last boundary is kept,
-    /// so that no record waits for a later poll.
+    /// Merges the database transactions of one poll into larger Kafka transactions by clearing the
+    /// boundary flags between them. The last boundary is kept, so that no record waits for a later
+    /// poll.
     pub fn join(self, items: &mut [SourceItem]) {
         let (mut records, mut bytes) = (0, 0);
         let mut spare: Option<&mut bool> = None;

@@ -26,7 +26,7 @@ use crate::{Change, Code, Committed, OracleError, TableName};
 /// gives the position after the whole transaction.
 pub type PositionAt = Box<dyn Fn(u64) -> Arc<dyn Position> + Send>;
 
-/// Delivery progress of a transaction.
+/// Whether a transaction has more changes to deliver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Delivered {
     /// There are more changes.
@@ -78,7 +78,8 @@ pub struct Emission {
     split: Split,
     /// The next change, if it has been peeked at.
     upcoming: Option<Change>,
-    /// Counts the events, if transaction metadata is on.
+    /// The event counts for the transaction metadata records. `None` if transaction metadata is
+    /// off.
     metadata: Option<side::Transaction>,
 }
 
@@ -88,9 +89,9 @@ impl Emission {
         self.positions = positions;
     }
 
-    /// Returns the position after `changes` changes. With transaction metadata on, only the `END`
-    /// record's position covers the last change, because a restart could not write that record
-    /// alone.
+    /// Returns the position after `changes` changes. With transaction metadata on, the position
+    /// stops before the last change, which only the `END` record's position covers. Otherwise a
+    /// restart could have to write the `END` record alone, which it cannot do.
     fn position(&self, changes: u64) -> Arc<dyn Position> {
         let most = self.committed.count.saturating_sub(self.metadata.is_some().into());
         (self.positions)(changes.min(most).max(self.skip))
@@ -281,8 +282,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Marks whether a Kafka transaction may end after the last record of a change, and reports the
-    /// first split.
+    /// Marks whether a Kafka transaction may end after the last record of a change. Adds an ops
+    /// event the first time that a database transaction is split across Kafka transactions.
     fn end(
         &self,
         emission: &mut Emission,

@@ -63,7 +63,7 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// A row before or after a change, as the change model reads it.
+/// A view of a row's values before or after a change, from which the change record is built.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RowImage<'a> {
     pub(crate) shape: &'a Shape,
@@ -244,8 +244,8 @@ impl Images {
         Ok(())
     }
 
-    /// Marks XMLTYPE columns as unavailable if the statement wrote a hidden column, because hidden
-    /// columns store their values.
+    /// Marks unchanged XMLTYPE columns as unavailable if the statement wrote a hidden `SYS_NC`
+    /// column. Oracle stores XMLTYPE values in such columns, so the old values may be outdated.
     fn outdate_documents(&mut self, shape: &Shape, row: &Statement<'_>) {
         let written = row.after.iter().map(|(name, _)| &**name);
         let written = written.chain(row.lobs.iter().map(|lob| lob.column.as_str()));

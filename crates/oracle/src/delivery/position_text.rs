@@ -27,8 +27,8 @@ pub(crate) fn ordered(thread: RedoThread, address: RedoAddress) -> String {
     text
 }
 
-/// Returns the lane and the position text of a redo point. A lane is a sequence of ordered
-/// positions, here the redo thread (rule P5).
+/// Returns the ordering lane and the position text of a redo point. Duplicate suppression compares
+/// positions only within one lane, which here is the redo thread (rule P5).
 ///
 /// A row without an address cannot be ordered. It has no lane, so it never causes duplicate
 /// suppression.

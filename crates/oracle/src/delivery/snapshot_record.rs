@@ -43,7 +43,7 @@ pub struct SnapshotRow<'a> {
     pub values: Vec<ColumnValue>,
     /// The row's ROWID, if known.
     pub row_id: Option<&'a str>,
-    /// Marks the first and the last row of the snapshot.
+    /// Whether this is the first or the last row of the snapshot.
     pub mark: SnapshotMark,
 }
 

@@ -18,7 +18,7 @@ const FIELDS: &[(&str, Type)] = &[
     ("pdb", Type::String),
 ];
 
-/// The fields of Debezium's Oracle connector, in its order.
+/// The fields of the `source` block in Debezium's Oracle connector, in Debezium's order.
 pub(super) const DEBEZIUM_FIELDS: &[(&str, Type)] = &[
     ("txId", Type::String),
     ("scn", Type::String),
@@ -63,7 +63,7 @@ pub(super) struct Source<'a> {
     /// The row's ROWID, if it is a real one.
     pub(super) row_id: Option<&'a str>,
     pub(super) pdb: Option<&'a str>,
-    /// Whether the fields are [`DEBEZIUM_FIELDS`].
+    /// Whether the `source` block uses Debezium's fields ([`DEBEZIUM_FIELDS`]).
     pub(super) is_debezium: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Splitting of large database transactions, so that Kafka transactions stay bounded.
 
-/// The limits above which a transaction is split (`cdc.eos.split.max.records`,
-/// `cdc.eos.split.max.bytes`).
+/// The limits above which a database transaction is split across several Kafka transactions
+/// (`cdc.eos.split.max.records`, `cdc.eos.split.max.bytes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SplitLimits {
     /// Limit on the number of records in one part.
@@ -10,7 +10,8 @@ pub struct SplitLimits {
     pub bytes: u64,
 }
 
-/// Counts of the records and bytes since a transaction's last split.
+/// The number of records and bytes that a database transaction has put into the current Kafka
+/// transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Split {
     limits: SplitLimits,
@@ -21,13 +22,13 @@ pub(crate) struct Split {
 }
 
 impl Split {
-    /// Creates the counters for a transaction with `changes` changes. Whether it exceeds the byte
-    /// limit is known only during delivery.
+    /// Creates the counters for a transaction with `changes` changes. Whether the transaction
+    /// exceeds the byte limit is known only during delivery.
     pub(crate) const fn new(limits: SplitLimits, changes: u64) -> Self {
         Self { limits, records: 0, bytes: 0, cuts: 0, is_split: changes > limits.records }
     }
 
-    /// Returns true if the transaction is known so far to be split.
+    /// Returns true if the transaction is already known to span several Kafka transactions.
     pub(crate) const fn is_split(&self) -> bool {
         self.is_split
     }

@@ -26,7 +26,7 @@ mod splits;
 const COMMIT_US: i64 = 1_714_979_289_123_456;
 const NOW_MS: i64 = 1_714_979_290_000;
 
-/// Returns settings that route all tables to the trail `shop`.
+/// Returns settings that route all tables to the single topic `shop`.
 fn trail() -> Output {
     output(TableTopics::Trail("shop".into()))
 }
@@ -104,7 +104,7 @@ fn records(output: Output, version: LayoutVersion, changes: Vec<Change>) -> Vec<
     records
 }
 
-/// Returns the single record that a change produces on a trail.
+/// Returns the only record that a change produces when all tables share one topic.
 fn record(columns: &[&str], verb: Verb, sql: &str) -> SourceRecord {
     let changes = vec![change(verb, 0x20, sql, Vec::new())];
     let mut records = records(trail(), sample::version(columns), changes);

@@ -28,7 +28,8 @@ pub struct OwnTopics {
     pub heartbeat: Arc<str>,
     /// Rows that could not be delivered (`cdc.dlq.topic`).
     pub dead_letters: Arc<str>,
-    /// Open transactions (`cdc.txjournal.topic`).
+    /// The topic to which long open transactions are copied, so that a restart need not mine them
+    /// again (`cdc.txjournal.topic`).
     pub journal: Arc<str>,
     /// Signals from operators (`cdc.signals.topic`).
     pub signals: Arc<str>,
@@ -50,7 +51,7 @@ impl OwnTopics {
         }
     }
 
-    /// Returns the side topics that the worker must create, each with its retention.
+    /// Returns the internal topics that the worker must create, each with its retention.
     pub fn side(&self) -> Vec<SideTopic> {
         let days = |days: u64| Retention::For(Duration::from_secs(days * 86_400));
         let topic = |name: &Arc<str>, keeps| SideTopic {

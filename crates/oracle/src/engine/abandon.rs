@@ -73,8 +73,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Drops a transaction and records it as released, so that a later COMMIT is not mistaken for
-    /// that of a complete transaction.
+    /// Drops an open transaction and lists it as released (abandoned) in the offset, so that a
+    /// later COMMIT is not mistaken for that of a complete transaction.
     fn release(&mut self, key: TransactionKey) {
         self.lobs.forget(key);
         self.buffer.rollback(key);

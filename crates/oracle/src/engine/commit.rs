@@ -39,8 +39,8 @@ impl<O: RecordOutput> Engine<O> {
         self.deliver(committed, skip, positions)
     }
 
-    /// Advances the progress to a commit with `size` changes. `first` is its first change, or
-    /// `None` if the transaction is journaled.
+    /// Advances the task's position to a commit with `size` changes. `first` is the transaction's
+    /// first change, or `None` if the transaction was copied to the journal topic.
     ///
     /// Returns the number of changes already acknowledged and the positions for the rest, or `None`
     /// if nothing remains to deliver. A journaled transaction advances the progress even if it is
@@ -103,8 +103,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Finishes delivering a transaction: emits the reports that were deferred meanwhile, and adds
-    /// a heartbeat if the last record is not a transaction boundary.
+    /// Finishes delivering a transaction. Emits the internal records that were deferred meanwhile,
+    /// and adds a heartbeat if no Kafka transaction may end after the last record.
     fn end_delivery(&mut self) {
         for record in self.deferred.take().unwrap_or_default() {
             let position = self.safe();

@@ -21,18 +21,20 @@ pub trait JournalTopic {
     fn read(&self, take: &mut (dyn FnMut(u64, JournalRecord) + Send)) -> Result<(), OracleError>;
 }
 
-/// The restored journal of open transactions, and tombstones for stale chunks.
+/// The open transactions restored from the journal topic at startup, and tombstones for the journal
+/// chunks that are no longer needed.
 pub(super) struct Restored {
     pub(super) journal: Journal,
     pub(super) stale: Vec<JournalRecord>,
     /// Transactions that the stored position lists as journaled, but that are missing or incomplete
     /// in the journal.
     pub(super) missing: Journaled,
-    /// The first row of each restored chunk.
+    /// The redo position of the first row of each restored journal chunk, by transaction.
     pub(super) chunks: BTreeMap<TransactionKey, Vec<RedoPoint>>,
 }
 
-/// Fills the buffer with the journaled transactions that the stored position needs.
+/// Loads the open transactions that the stored position needs from the journal topic into the
+/// buffer.
 pub(super) fn restore(
     topic: &dyn JournalTopic,
     stored: &Position,

@@ -11,12 +11,13 @@ use crate::transaction::journal::load::StoredPosition as _;
 use crate::transaction::journal::record::JournalRecord;
 use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 
-/// Maximum number of journaled transactions, because every offset lists them all. Further
-/// transactions hold the position back, as short ones do.
+/// Maximum number of transactions in the journal topic. There is a limit because every offset lists
+/// them all. A restart rereads any further transactions from the redo, as it does short ones.
 const MOST_JOURNALED: usize = 1_024;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Journals the transactions that have become long, and removes those whose end is stored.
+    /// Copies long-running transactions to the journal topic, and deletes from it those whose end
+    /// is covered by a stored position.
     pub(super) fn keep_journal(&mut self) -> Result<(), Stopped> {
         self.remove_ended()?;
         let now = Instant::now();
@@ -25,8 +26,9 @@ impl<O: RecordOutput> Engine<O> {
         due.into_iter().try_for_each(|key| self.write_to_journal(key, now))
     }
 
-    /// Writes a transaction's new chunks to the journal topic. They all carry the position taken
-    /// before this call, which does not yet rely on them.
+    /// Writes a transaction's new chunks to the journal topic. All of these records carry the
+    /// position from before this call, so that no position relies on a chunk that is not yet
+    /// stored.
     fn write_to_journal(&mut self, key: TransactionKey, now: Instant) -> Result<(), Stopped> {
         let has_room = self.journal.contains(key) || self.journal.len() < MOST_JOURNALED;
         if !has_room || self.missing(key).is_some() {
@@ -55,8 +57,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Returns the first change of a transaction that the position lists as journaled but the
-    /// journal lacks.
+    /// Returns the redo position of a transaction's first change if the offset lists the
+    /// transaction as journaled but the journal topic lacks it. Otherwise returns `None`.
     fn missing(&self, key: TransactionKey) -> Option<RedoPoint> {
         let listed = self.progress.position().base.journaled.get(&key);
         listed.filter(|_| !self.journal.contains(key)).copied()
@@ -86,8 +88,8 @@ impl<O: RecordOutput> Engine<O> {
         ))
     }
 
-    /// Removes a transaction that ended at SCN `end` from the journaled transactions that later
-    /// positions list.
+    /// Removes a transaction that ended at SCN `end` from the offset's list of transactions in the
+    /// journal topic.
     pub(super) fn unlist(&mut self, key: TransactionKey, end: Scn) {
         let listed = self.progress.position().base.journaled.get(&key);
         if listed.is_some_and(|first| first.scn <= end) {
@@ -114,7 +116,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Deletes a transaction's chunks before the position passes its ROLLBACK row.
+    /// Deletes the journal chunks of a rolled-back transaction, before the position passes its
+    /// ROLLBACK row.
     pub(super) fn remove_rolled_back(&mut self, key: TransactionKey) {
         if self.journal.contains(key) {
             let position = self.safe();

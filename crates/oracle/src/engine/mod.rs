@@ -74,7 +74,7 @@ pub struct EngineSettings {
     pub age: AgeLimit,
     /// Settings for detecting orphaned transactions.
     pub orphans: OrphanSettings,
-    /// Settings that decide which transactions are journaled.
+    /// Settings that decide which open transactions are copied to the journal topic.
     pub journal: JournalSettings,
     /// Settings for building records.
     pub output: Output,
@@ -128,7 +128,7 @@ pub struct EngineProgress {
     pub warnings: Vec<String>,
 }
 
-/// Mines one database and writes the committed changes to an `RecordOutput`.
+/// Mines one database and writes the committed changes to a `RecordOutput`.
 pub struct Engine<O> {
     settings: EngineSettings,
     session: Box<dyn Session>,
@@ -140,10 +140,11 @@ pub struct Engine<O> {
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshot_reader::Snapshots,
-    /// A table whose DDL the dictionary already shows, and the SCN before which the redo must
-    /// contain that DDL.
+    /// A table that the data dictionary already shows as altered, and the SCN before which the DDL
+    /// statement must appear in the redo.
     awaited_ddl: Option<(Arc<TableName>, Scn)>,
-    /// Dictionary layouts that differ from the current version, each with the SCN by which its DDL is due.
+    /// Table definitions from the data dictionary that differ from the version in use, each with
+    /// the SCN by which the DDL statement that explains the difference must appear in the redo.
     pending_layouts: BTreeMap<TableName, (crate::TableLayout, Scn)>,
     progress: Progress,
     /// The last position known to be stored.
@@ -152,12 +153,12 @@ pub struct Engine<O> {
     outlet: O,
     /// Records that have not yet been passed to the `RecordOutput`.
     records: Vec<SourceRecord>,
-    /// Reports deferred until the current transaction has been delivered. `None` between
-    /// transactions.
+    /// Internal records, such as ops events, that are deferred until the current transaction has
+    /// been delivered. `None` between transactions.
     deferred: Option<Vec<SourceRecord>>,
-    /// The rows that the running snapshot has delivered since the start, by table.
+    /// Number of rows that the running snapshot has delivered since the task started, by table.
     scanned: BTreeMap<String, usize>,
-    /// The problems of captured tables and of settings, by their subject.
+    /// Warnings about captured tables and settings, keyed by the subject of the warning.
     warnings: BTreeMap<String, String>,
     put: LastPut,
     /// Time of the last delivered record or idle position.
@@ -165,7 +166,8 @@ pub struct Engine<O> {
     backoff: Backoff,
     /// Time at which the database became unreachable. `None` while it is reachable.
     lost: Option<Instant>,
-    /// Tables whose rows in the present step have an earlier layout than the dictionary's.
+    /// Tables whose rows in the current mining step were written under an older table definition
+    /// than the data dictionary now shows.
     lagging: BTreeSet<TableName>,
 }
 
@@ -221,7 +223,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(turn)
     }
 
-    /// Returns true if more work is known to wait, so that the next turn should follow without a pause.
+    /// Returns true if more work is known to be waiting, so that the engine's loop should continue
+    /// without a pause.
     ///
     /// [`Turn::Moved`] alone does not show that: the SCN advances with every query of `CURRENT_SCN` and
     /// with changes to uncaptured tables, so a real database always has a new range to mine.

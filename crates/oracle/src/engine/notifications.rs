@@ -10,7 +10,8 @@ use crate::TableName;
 type Data = Vec<(&'static str, String)>;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Sends a notification to the enabled channels. `request` is `None` for the first snapshot.
+    /// Sends a Debezium notification to the enabled channels. `request` is the ID of the snapshot
+    /// request, or `None` for the initial snapshot.
     pub(super) fn notify(&mut self, request: Option<&str>, kind: &'static str, data: Data) {
         let options = &self.settings.output.debezium.options;
         if options.logs_notifications {
@@ -25,7 +26,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Reports on the running snapshot, if it is the first or a Debezium signal requested it.
+    /// Sends a progress notification for the running snapshot, if that is the initial snapshot or a
+    /// Debezium signal requested it.
     pub(super) fn notify_progress(&mut self, kind: &'static str, data: Data) {
         let progress = &self.snapshots.progress;
         let request = progress.request().map(str::to_owned);
@@ -36,7 +38,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Reports a delivered chunk. `status` is set when the table has ended.
+    /// Sends a notification for a delivered snapshot chunk. `status` is set after the table's last
+    /// chunk.
     pub(super) fn notify_chunk(&mut self, table: &TableName, rows: usize, status: Option<&str>) {
         let options = &self.settings.output.debezium.options;
         if !options.logs_notifications && options.notification_topic.is_none() {

@@ -22,8 +22,8 @@ impl<O: RecordOutput> Engine<O> {
         self.report(self.delivery.ops(event, resume, position, now_ms()));
     }
 
-    /// Emits a record whose position covers every commit so far. If a transaction is being
-    /// delivered, the record is therefore deferred until its end.
+    /// Emits an internal record, such as an ops event. Its position covers every commit so far, so
+    /// the record is deferred while a transaction is only partly delivered.
     pub(super) fn report(&mut self, record: SourceRecord) {
         self.deferred.as_mut().unwrap_or(&mut self.records).push(record);
     }

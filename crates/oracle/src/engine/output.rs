@@ -11,8 +11,8 @@ use thiserror::Error;
 #[error("the task was stopped")]
 pub struct Closed;
 
-/// Receives the engine's records in order. It blocks when full, so that the engine never runs ahead
-/// of storage.
+/// The destination of the engine's records, which receives them in order. It blocks when full, so
+/// that the engine never runs ahead of storage.
 pub trait RecordOutput {
     /// Drains `records`, starting with the first.
     ///

@@ -53,7 +53,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Returns true if the journal already supplied the change that a row belongs to.
+    /// Returns true if a mined row belongs to a change that was already restored from the journal
+    /// topic.
     fn is_journaled(&mut self, row: &RedoRow) -> bool {
         match row.operation {
             Operation::Internal => false,
@@ -101,9 +102,10 @@ impl<O: RecordOutput> Engine<O> {
         self.hold(key, change)
     }
 
-    /// Merges a row without a statement if it is part of the preceding change of the same table row: it is in
-    /// the same redo record, or it ends a statement on an XML column. Otherwise the row may hide a change, and
-    /// is an error if it commits.
+    /// Returns true if a redo row without SQL is part of the preceding change to the same table
+    /// row. That is the case if both are in the same redo record, or if the row ends a statement on
+    /// an XML column. Any other row without SQL may hide a change, and is an error if its
+    /// transaction commits.
     fn absorb(&mut self, key: TransactionKey, change: &Change) -> Result<bool, Stopped> {
         let Change { at, table, row_id, .. } = change;
         let record = |at: RedoPoint| at.address.map(|address| RedoAddress { ssn: 0, ..address });
@@ -175,8 +177,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Returns true if a COMMIT or ROLLBACK row belongs to an earlier transaction with the same
-    /// key. Rows without an address are reread in each step of their log, and transaction keys are
-    /// reused.
+    /// key. This can happen because transaction keys are reused, and rows without a redo address
+    /// are returned again by every query of their log.
     pub(super) fn is_of_earlier(&self, end: &RedoRow) -> bool {
         let key = end.transaction;
         let buffered = self.buffer.get(key).map(|entry| entry.first().scn);

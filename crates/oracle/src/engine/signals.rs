@@ -51,7 +51,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Handles the record at `offset` in the signal topic. `value` is `None` for a record addressed
-    /// to another connector. One position stores both the signal's offset and its effect.
+    /// to another connector. The signal's offset and its effect are stored in the same position,
+    /// and therefore atomically.
     ///
     /// # Errors
     /// Same as [`turn`](Self::turn).
@@ -102,8 +103,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(Ok(done))
     }
 
-    /// Requests a snapshot. One without a predicate is queued behind a running snapshot instead of
-    /// rejected, because an operator who skipped a gap relies on it.
+    /// Requests a snapshot. If another snapshot is running, a request without a predicate is queued
+    /// instead of rejected, because an operator who skipped missing redo relies on it.
     fn ask_for(&mut self, names: &[String], predicate: Option<String>) -> Result<Outcome, Stopped> {
         let tables: Vec<_> = match names.iter().map(|name| self.captured_as(name)).collect() {
             Ok(tables) => tables,
@@ -139,8 +140,8 @@ impl<O: RecordOutput> Engine<O> {
         found.ok_or_else(|| Refusal::Invalid(format!("table {name} is not captured")))
     }
 
-    /// Returns the database's error for a predicate, if any. An invalid predicate must be caught
-    /// here, because it would stop the task once it is in the offset.
+    /// Tests a snapshot's SQL predicate and returns the database's error, if any. An invalid
+    /// predicate must be caught here, because it would stop the task once it is in the offset.
     fn fault_of(&mut self, table: &TableName, predicate: &str) -> Result<Option<String>, Stopped> {
         let never = format!("1 = 0 AND ({predicate})");
         let rows = TableRows::Meeting(&never);

@@ -26,7 +26,7 @@ impl highwater_connector::Position for AfterRow {
 }
 
 impl<O: RecordOutput> Engine<O> {
-    /// Delivers the chunks that are due, and returns true if there were any.
+    /// Delivers the snapshot chunks that are due, and returns true if there were any.
     pub(super) fn join_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;
         let reached = is_streaming.then_some(self.miner.cursor().scn);
@@ -100,7 +100,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Reads no more rows of a table, and reports why.
+    /// Stops the snapshot of a table, and reports the reason.
     pub(super) fn skip_table(&mut self, table: &TableName, why: &str) {
         self.change_snapshot(|snapshots| snapshots.skip(&table.to_string()));
         let details = vec![("table", table.to_string()), ("skipped", why.to_owned())];

@@ -119,7 +119,7 @@ impl<O: RecordOutput> Engine<O> {
         Ok(engine)
     }
 
-    /// Returns the starting position. Call it before the first turn.
+    /// Returns the starting position. Call it before the engine reads any redo.
     ///
     /// On a first start, it must be stored before mining begins. Otherwise a restart would be a
     /// first start again and lose the changes in between. The position has the previous generation,

@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 use crate::session::{RedoLog, RowMark};
 use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 
-/// The threads whose mark (the redo address reached) points at a row that has not been applied yet.
+/// The redo threads whose next query must include the row at the cursor's redo address, because
+/// that row has not been applied yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Unread {
-    /// Any thread, for a position whose single address names no thread.
+    /// Any thread. Used when the position has a single redo address that names no thread.
     Any,
-    /// Each of these redo threads has a mark whose row has not been applied yet.
+    /// The listed threads, in each of which the row at the cursor's redo address has not been
+    /// applied yet.
     Threads(BTreeSet<RedoThread>),
 }
 
-/// A cursor, and the set of its marks that are inclusive. A mark is the redo address reached in a
-/// thread.
+/// The miner's cursor, with the threads whose marks are inclusive. A mark is the redo address that
+/// reading has reached in a thread. It is inclusive if the row at that address must still be read.
 ///
 /// After a restart, the row at a mark must be read too. That row may arrive several steps later, so
 /// a mark stays inclusive until a row of its thread has been applied.
@@ -26,7 +28,8 @@ pub struct Advance {
 }
 
 impl Advance {
-    /// Resumes at a cursor after a restart. All marks start as inclusive.
+    /// Resumes at a cursor after a restart. In every thread, the row at the cursor's redo address
+    /// is read again.
     pub fn resume(cursor: Cursor) -> Self {
         let unread = match &cursor.marks {
             Marks::None => Unread::Threads(BTreeSet::new()),
@@ -60,8 +63,8 @@ impl Advance {
         }
     }
 
-    /// Returns true if a row was already applied: it is at or before its thread's mark, or below
-    /// the cursor's SCN if the thread has no mark.
+    /// Returns true if a row was already applied: it is at or before the cursor's redo address for
+    /// its thread, or below the cursor's SCN if the cursor has no address for that thread.
     ///
     /// Returns false for a row without an address. Such rows only begin and end transactions, and
     /// applying them twice is harmless.
@@ -88,7 +91,7 @@ impl Advance {
         }
     }
 
-    /// Raises the thread's mark (the redo address reached) for an applied row. The mark is the
+    /// Advances the cursor's redo address in a thread for an applied row. The cursor keeps the
     /// greatest address, not the last one, because LogMiner may return the pieces of a row after
     /// other rows.
     pub fn apply(&mut self, at: &RedoPoint) {
@@ -101,8 +104,8 @@ impl Advance {
         self.raise(at.thread, address);
     }
 
-    /// Skips a row that precedes the start of reading. The thread's mark (the redo address reached)
-    /// moves just past the row, because a restart reads the row at a mark.
+    /// Skips a row that precedes the start of reading. The cursor's redo address moves just past
+    /// the row, because a restart would read a row at exactly that address.
     pub fn pass(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         self.raise(at.thread, RedoAddress { ssn: address.ssn.saturating_add(1), ..address });
@@ -139,8 +142,8 @@ impl Advance {
         }
     }
 
-    /// Raises a thread's mark (the redo address reached) to the start of a log, where it points at
-    /// no row. An inclusive mark beyond that point stays inclusive.
+    /// Advances the cursor's redo address in a thread to the start of a log, where there is no row.
+    /// If the address is already beyond that point and its row is unread, the row is still read.
     fn mark_log(&mut self, thread: RedoThread, sequence: u64) {
         let start = RedoAddress::start_of_log(sequence);
         let is_unread = self.unread == Unread::Any;

@@ -13,9 +13,9 @@ pub enum DdlReach {
     Objects,
 }
 
-/// Returns the scope of a statement. Only statements known to be harmless count as harmless. Ending
-/// a step needlessly costs little, but failing to end it loses the rows of objects that the query
-/// did not include.
+/// Returns what a DDL statement may change. A statement is assumed to change objects unless it is
+/// known to be harmless. A needless object lookup costs little, but a missed one loses the rows of
+/// objects that the mining query did not include.
 pub fn reach(sql: &str) -> DdlReach {
     if refreshes_objects(sql) {
         return DdlReach::Objects;

@@ -10,8 +10,9 @@ use super::logs::inventory::{self, InventoryRequest};
 use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
-/// Returns the logs from the newest dictionary build completed before the step up to the step's
-/// end. `listed` holds every log in the catalog.
+/// Returns the logs needed to mine a step with a dictionary from the redo: from the newest
+/// dictionary build completed before the step up to the step's end. `listed` holds every log in the
+/// catalog.
 ///
 /// # Errors
 /// Fails with CDC-6001 if there is no such build, or a log between it and the step's end is
@@ -71,7 +72,8 @@ fn unavailable(what: &str) -> OracleError {
     )
 }
 
-/// Returns CDC-6001 for range mode, in which logs that contain a dictionary cannot be added.
+/// Returns CDC-6001 for `cdc.mining.mode=range`, in which the database selects the logs, so that
+/// logs that contain a dictionary cannot be added.
 pub fn unavailable_in_range_mode() -> OracleError {
     unavailable(
         "a session in a pluggable database cannot read a dictionary from the redo logs (ORA-01371)",
@@ -111,7 +113,7 @@ mod tests {
         (1..=6).map(log).collect()
     }
 
-    /// Returns a step over log 6.
+    /// Returns the plan of a mining step that reads log 6.
     fn plan() -> Plan {
         Plan { until: Scn(155), mined_until: Scn(160), start: Scn(150), logs: Vec::new() }
     }

@@ -17,14 +17,17 @@ use crate::schema::ddl_words::words;
 use crate::schema::{DdlClass, classify};
 use crate::{Scn, TableName};
 
-/// The DDL statements ahead of the cursor that remove objects.
+/// The result of scanning the redo ahead of the cursor for DDL statements that remove objects. It
+/// helps to decide whether rows of an object that no longer exists belong to a captured table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DroppedObjects {
     /// The first SCN that was not scanned.
     pub(super) scanned: Scn,
-    /// For each container, the last statement that may have removed an object from a captured table.
+    /// For each container, the SCN of the last DDL statement that may have removed an object from a
+    /// captured table.
     last_captured: BTreeMap<u32, Scn>,
-    /// The objects that statements name, and whether any of those statements concerns a captured table.
+    /// The objects that the scanned DDL statements name, each with whether any of its statements
+    /// concerns a captured table.
     named: BTreeMap<ObjectId, bool>,
     /// Containers in which an object that is now captured was created under the name of an
     /// uncaptured table.
@@ -45,7 +48,8 @@ impl DroppedObjects {
         }
     }
 
-    /// Records a DDL row. `is_held` is true if its object now belongs to a captured table.
+    /// Records a scanned DDL row. `is_held` is true if the row's object now belongs to a captured
+    /// table.
     pub(super) fn add(&mut self, ddl: &RedoRow, is_held: bool, filter: &TableFilter) {
         let sql = ddl.sql_redo.as_deref().unwrap_or_default();
         let (class, table) = (classify(sql), named_table(ddl));

@@ -31,8 +31,8 @@ impl MiningError {
     }
 }
 
-/// Converts an error during startup. An unreachable database stops the task, which then retries
-/// automatically.
+/// Converts a mining error during startup. An unreachable database stops the task, which then
+/// retries automatically.
 impl From<MiningError> for OracleError {
     fn from(error: MiningError) -> Self {
         match error {

@@ -347,7 +347,8 @@ impl Session for Fake {
 /// The rows of a thread that are visible to LogMiner.
 struct Reading<'a> {
     records: VecDeque<&'a RedoRow>,
-    /// The highest SCN so far, by which threads are merged.
+    /// The highest SCN among this thread's rows so far. The rows of several threads are merged in
+    /// the order of this SCN.
     running: u64,
 }
 

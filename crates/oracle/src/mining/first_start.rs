@@ -16,14 +16,15 @@ use super::start_floor::StartFloor;
 pub struct FirstStart {
     /// The cursor at which mining begins.
     pub cursor: Cursor,
-    /// The start SCN and the transactions still captured below it. `None` if mining begins at the
-    /// start SCN.
+    /// The start SCN, and the transactions open at that SCN whose earlier rows are still captured.
+    /// `None` if mining begins at the start SCN.
     pub floor: Option<StartFloor>,
 }
 
 impl FirstStart {
     /// Chooses the starting point. Reads the current SCN, lists the open transactions, and reads
-    /// the SCN again. The second SCN, or `cdc.start.scn`, is the floor.
+    /// the SCN again. The second SCN, or `cdc.start.scn`, is the floor: the first SCN whose commits
+    /// are captured.
     ///
     /// A transaction that is open at the floor either was listed or began after the first SCN.
     /// Mining begins at the oldest of them. Every open transaction counts, because its tables are
@@ -72,8 +73,8 @@ fn ahead(floor: Scn, current: Scn) -> OracleError {
     )
 }
 
-/// Fails if the redo from the start is missing. Starting after the oldest open transaction instead
-/// would lose its rows.
+/// Checks that the redo from the starting point on is available. Starting later is no alternative,
+/// because that would lose the first rows of the oldest open transaction.
 fn check_redo(
     session: &mut dyn Session,
     settings: &MiningSettings,

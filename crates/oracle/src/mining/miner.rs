@@ -41,12 +41,13 @@ pub struct MiningFrom {
     pub identity: Option<Identity>,
 }
 
-/// The keys of the transactions open in the buffer. They identify the transaction of rows that name
-/// only an undo slot.
+/// The keys of the transactions open in the buffer. They are used to find the transaction of a row
+/// whose transaction ID has an undo slot but no sequence.
 pub type OpenKeys<'a> = &'a mut dyn Iterator<Item = TransactionKey>;
 
-/// Reads redo step by step. A step is read completely and then applied by the caller, and only then
-/// does the cursor move. After a failed read, the same rows are therefore read again.
+/// Reads redo in steps, each of which is one LogMiner query over an SCN range. A step is read
+/// completely and then applied by the caller, and only then does the cursor move. After a failed
+/// read, the same rows are therefore read again.
 #[derive(Debug)]
 pub struct Miner {
     settings: MiningSettings,
@@ -59,18 +60,20 @@ pub struct Miner {
     retries: u32,
     /// Time at which the session was opened.
     opened: Instant,
-    /// Whether the session must be reopened; see [`ErrorClass::OutOfMemory`].
+    /// Whether the session ran out of server memory and must be reopened; see
+    /// [`ErrorClass::OutOfMemory`].
     is_exhausted: bool,
-    /// The DDL that ended the previous step, if the objects must be looked up again.
+    /// The DDL row that ended the previous mining step, if the captured objects must be looked up
+    /// again.
     refresh: Option<RedoRow>,
     /// The step that must be reread with a dictionary from the redo.
     lagging: Option<Plan>,
-    /// Objects in that step whose table is unknown.
+    /// The objects in the `lagging` step whose table is unknown.
     unnamed: BTreeSet<ObjectId>,
-    /// Whether the redo ahead is being scanned for DDL statements, because no dictionary names the
-    /// `unnamed` objects.
+    /// Whether the redo ahead of the cursor is being scanned for DDL statements, because no
+    /// dictionary gives the table of the objects in `unnamed`.
     is_scanning: bool,
-    /// First SCN that no step may read.
+    /// Exclusive upper bound on the SCNs that mining may read.
     limit: Scn,
     /// End of the readable redo when the last step was planned.
     redo_end: Scn,
@@ -138,7 +141,8 @@ impl Miner {
         std::mem::take(&mut self.changes)
     }
 
-    /// Records that the dictionary shows a DDL statement on a captured table by this SCN.
+    /// Records that the data dictionary shows a captured table as altered, so that a DDL statement
+    /// on the table is expected in the redo between the cursor and `scn`.
     pub(crate) fn expect_ddl(&mut self, table: &TableName, scn: Scn) {
         let from = self.cursor().scn;
         if scn > from {
@@ -151,7 +155,7 @@ impl Miner {
         self.limit = until;
     }
 
-    /// Reads the next step.
+    /// Reads the next range of redo (a mining step), without moving the cursor.
     ///
     /// # Errors
     /// Returns [`MiningError::Stop`], or a session error if the connection is lost. In that case,
@@ -188,7 +192,7 @@ impl Miner {
         self.read(session, plan, &start, open)
     }
 
-    /// Scans one window of the redo ahead of the cursor for DDL statements.
+    /// Scans the next few logs ahead of the cursor for DDL statements.
     fn scan_ahead(&mut self, session: &mut dyn Session, from: Scn) -> Result<Step, MiningError> {
         let (began, cursor) = (Instant::now(), Cursor { scn: from, marks: Marks::None });
         let survey = survey(session, &self.settings, &self.topology, &cursor)?;
@@ -311,8 +315,8 @@ impl Miner {
         Ok(step)
     }
 
-    /// Builds the row query for a step. Late rows without an address are selected by SCN, from the
-    /// logs that the step reads anyway.
+    /// Builds the row query for a mining step. Rows that have no redo address and reach the log
+    /// late are selected by SCN, from the logs that the step reads anyway.
     fn query(&self, plan: &Plan) -> RowQuery {
         RowQuery {
             marks: self.at.row_marks(),
@@ -354,7 +358,8 @@ impl Miner {
         Ok(())
     }
 
-    /// Rereads a lagging step with the newest dictionary that precedes it in the redo.
+    /// Rereads a mining step whose rows the current dictionary could not decode or name. Uses the
+    /// newest dictionary in the redo that precedes the step.
     ///
     /// # Errors
     /// Fails with CDC-6001 if there is no such dictionary or it cannot decode the rows either.
@@ -417,7 +422,8 @@ impl Miner {
         Ok(())
     }
 
-    /// Maps a step's result to a retry, a timeout, a DDL scan or a fatal error.
+    /// Handles the result of reading a mining step, turning a failure into a retry, a timeout, a
+    /// DDL scan or a fatal error.
     fn settle(&mut self, step: Result<Step, MiningError>) -> Result<Step, MiningError> {
         match step {
             Ok(Step::Retry(reason)) => self.retry(reason),

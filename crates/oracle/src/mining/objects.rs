@@ -37,8 +37,8 @@ pub struct TableChanges {
 pub struct CapturedObjects {
     filter: TableFilter,
     tables: BTreeMap<ObjectId, Arc<TableName>>,
-    /// SCN of the dictionary lookup. No later row can belong to an object that was dropped before
-    /// it.
+    /// SCN of the last dictionary lookup. A row after this SCN cannot belong to an object that was
+    /// dropped before the lookup.
     asked: Scn,
     dropped: DroppedObjects,
     work_tables: BTreeSet<String>,
@@ -56,9 +56,9 @@ impl CapturedObjects {
         }
     }
 
-    /// Records that objects of captured tables may have been created and dropped before the
-    /// dictionary lookup, which preceded SCN `asked`. Earlier rows of unknown objects may then
-    /// belong to captured tables.
+    /// Records that the dictionary lookup, made before SCN `asked`, may have missed objects of
+    /// captured tables that were created and dropped before it. Rows of unknown objects below that
+    /// SCN may then belong to captured tables.
     pub const fn may_have_missed(&mut self, asked: Scn) {
         self.asked = asked;
     }
@@ -68,8 +68,8 @@ impl CapturedObjects {
         self.asked
     }
 
-    /// Returns true if a row's object is unknown both here and to the dictionary, and may belong to
-    /// a captured table.
+    /// Returns true if a row may belong to a captured table, although its object is not in this set
+    /// and LogMiner gave it no table name.
     pub fn is_unnamed(&self, row: &RedoRow) -> bool {
         is_of_table(row.operation)
             && rule!("objects.unnamed", row.at.scn < self.asked => false)
@@ -80,22 +80,24 @@ impl CapturedObjects {
                 || rule!("objects.foreign", !self.dropped.is_foreign(row) => false))
     }
 
-    /// Returns the first SCN before the last dictionary lookup that was not scanned for DDL statements.
+    /// Returns the SCN at which the scan for DDL statements must continue, or `None` if the scan
+    /// has reached the last dictionary lookup.
     pub(super) fn unscanned(&self) -> Option<Scn> {
         Some(self.dropped.scanned).filter(|scanned| *scanned < self.asked)
     }
 
-    /// Records a DDL row that the scan found.
+    /// Records a DDL row found by scanning the redo ahead of the cursor.
     pub(super) fn scan(&mut self, ddl: &RedoRow) {
         self.dropped.add(ddl, self.holds(ddl.object), &self.filter);
     }
 
-    /// Records that the dictionary shows a DDL statement on a captured table between two SCNs.
+    /// Records that the data dictionary shows a captured table as altered, so that a DDL statement
+    /// on the table is expected in the redo between two SCNs.
     pub(super) fn expect_ddl(&mut self, table: &TableName, from: Scn, until: Scn) {
         self.dropped.unexplained.insert(table.clone(), from..=until);
     }
 
-    /// Records that the scan is complete before this SCN.
+    /// Records that the redo before this SCN has been scanned for DDL statements.
     pub(super) const fn scanned(&mut self, until: Scn) {
         self.dropped.scanned = until;
     }
@@ -153,8 +155,8 @@ impl CapturedObjects {
         self.tables.values().cloned().collect()
     }
 
-    /// Returns the names of the work tables of online rebuilds that match the patterns but are not
-    /// captured.
+    /// Returns the names of the work tables that Oracle created for online rebuilds. They match the
+    /// table patterns, but are not captured.
     pub(crate) const fn work_tables(&self) -> &BTreeSet<String> {
         &self.work_tables
     }
@@ -180,8 +182,9 @@ impl CapturedObjects {
         self.tables.get(&row.object).cloned().or_else(|| named_table(row).map(Arc::new))
     }
 
-    /// Returns true if a DDL row must end the step. Such a DDL may change the captured objects or a
-    /// captured table's layout, so the dictionary must be queried before the next row is read.
+    /// Returns true if the mining step must end at this DDL row. Such a DDL may change the captured
+    /// objects or a captured table's definition, so the dictionary must be queried before the next
+    /// row is read.
     pub fn is_cut_by(&self, ddl: &RedoRow) -> bool {
         match reach(ddl.sql_redo.as_deref().unwrap_or_default()) {
             DdlReach::Nothing => false,

@@ -18,7 +18,7 @@ pub enum CaptureMode {
 /// The way logs are passed to LogMiner (`cdc.mining.mode`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MiningMode {
-    /// Range mode inside a PDB, and explicit logs otherwise.
+    /// `Range` when connected to a PDB, and `Logs` otherwise.
     #[default]
     Auto,
     /// The engine adds the log files explicitly.
@@ -38,10 +38,10 @@ pub struct MiningSettings {
     pub start_scn: Option<Scn>,
     /// Name of the archive destination that is read (`cdc.archive.destination`).
     pub archive_destination: Option<String>,
-    /// Target duration of a step. A faster step may be followed by a larger one
-    /// (`cdc.mining.target.latency.ms`).
+    /// Target duration of one LogMiner query (a mining step). After a faster step, the next may
+    /// read more logs (`cdc.mining.target.latency.ms`).
     pub target_latency: Duration,
-    /// Maximum number of logs in one step (`cdc.mining.max.logs.per.step`).
+    /// Maximum number of logs that one LogMiner query reads (`cdc.mining.max.logs.per.step`).
     pub max_logs_per_step: u32,
     /// Age at which the session is reopened (`cdc.mining.session.max.age.ms`).
     pub session_max_age: Duration,
@@ -51,7 +51,7 @@ pub struct MiningSettings {
     pub is_rac_enabled: bool,
     /// Users whose changes and transactions are left out (`cdc.users.exclude`).
     pub excluded_users: Vec<String>,
-    /// Memory limit for the rows of a step, in bytes. Further rows go to a file.
+    /// Memory limit for the rows of one LogMiner query, in bytes. Further rows go to a file.
     pub stage_max_bytes: usize,
     /// Directory for the rows that exceed the memory limit (`cdc.buffer.spill.dir`). `None` for the
     /// system's temporary directory.

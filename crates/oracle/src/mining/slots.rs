@@ -7,7 +7,8 @@ use crate::{TransactionKey, Xid};
 
 use super::stage::row::StagedRow;
 
-/// An undo slot: container, segment, slot. At most one transaction is active in one.
+/// An undo slot: container, undo segment and slot number. At most one transaction is active in a
+/// slot at a time.
 type Slot = (u32, u32, u32);
 
 const fn slot(key: &TransactionKey) -> Slot {
@@ -39,8 +40,9 @@ impl Slots {
         }
     }
 
-    /// Assigns the next redo row to its transaction. Returns `None` if the row names only a slot
-    /// that has no open transaction, which means that nothing of that transaction was captured.
+    /// Assigns the next redo row to its transaction. Returns `None` if the row's transaction ID
+    /// lacks its sequence and the undo slot has no open transaction. Nothing of that transaction
+    /// was captured in that case.
     pub fn resolve(&mut self, row: RedoRow) -> Option<StagedRow> {
         if rule!("xid.partial", row.transaction.xid.is_partial() => false) {
             return self.resolve_partial(row);
@@ -79,7 +81,8 @@ impl Slots {
         }
     }
 
-    /// Returns the number of rows dropped for lack of a transaction.
+    /// Returns the number of rows that were dropped because their undo slot had no open
+    /// transaction.
     pub const fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -162,7 +165,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Transactions follow each other in a few slots; each of their rows may come partial.
+        /// Checks that a row whose transaction ID lacks its sequence is assigned to the right
+        /// transaction while a few undo slots are reused.
         // partial-xid
         #[test]
         fn a_partial_row_reaches_its_own_transaction(

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use crate::model::row::{Operation, RedoRow};
 use crate::{Scn, TransactionKey};
 
-/// The start SCN (the floor) of a first start, and the filter for rows below it.
+/// The SCN from which a first start captures commits (the floor), and the filter for rows below
+/// that SCN.
 ///
 /// Mining begins below the floor, so that transactions open at the floor arrive complete. There,
 /// rows are kept if their transaction was listed as open, or if they are at or after `open_scn`. An
@@ -60,7 +61,8 @@ mod tests {
         assert!(!floor.keeps(&row(1, 61, 8, Operation::Ddl, transaction(1))));
     }
 
-    /// A restart between the START row of a transaction and its first change does not see that row again.
+    /// Checks that a row is kept even if its transaction's START row was not seen, as after a
+    /// restart between the START row and the first change.
     #[test]
     fn a_row_is_kept_whether_or_not_its_start_was_seen() {
         assert!(floor().keeps(&row(1, 60, 6, Operation::Insert, transaction(4))));

@@ -42,8 +42,8 @@ impl StatementJoin {
         }
     }
 
-    /// Returns the row immediately if it is complete and nothing is waiting. Otherwise adds it and
-    /// returns `None`.
+    /// Returns the row immediately if its SQL is complete and no earlier row is waiting. Otherwise
+    /// queues the row and returns `None`.
     pub fn pass(&mut self, row: RedoRow) -> Option<RedoRow> {
         if self.waiting.is_empty() && !row.is_continued {
             return Some(row);
@@ -166,7 +166,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Statements of 1 to 4 pieces, interleaved at random.
+        /// Checks that statements of 1 to 4 randomly interleaved pieces are returned whole, in the
+        /// order of their first pieces.
         #[test]
         fn statements_come_whole_and_in_the_order_of_their_first_pieces(
             counts in prop::collection::vec(1_usize..5, 1..12),

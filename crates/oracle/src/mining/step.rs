@@ -8,12 +8,13 @@ use crate::{RedoRow, TableName};
 use super::advance::Advance;
 use super::stage::StagedRows;
 
-/// The result of reading a mining step.
+/// The result of a mining step, which reads one SCN range from LogMiner.
 #[derive(Debug)]
 pub enum Step {
     /// There is no new redo.
     Idle,
-    /// The search for the DDL statements that dropped unnamed objects has advanced; the cursor has not.
+    /// No rows were read, and the cursor did not move. More redo was scanned for the DDL statements
+    /// that dropped objects whose table is unknown.
     Scanned,
     /// Rows to be applied. The cursor stays until [`Miner::applied`](super::Miner::applied).
     Rows(Box<StagedStep>),
@@ -32,13 +33,13 @@ pub enum Step {
     TimedOut,
 }
 
-/// The point at which a step ended.
+/// The reason why a mining step ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StepEnd {
-    /// At the end of its range.
+    /// The step reached the end of its SCN range.
     End,
-    /// After this DDL, which is the step's last row. The objects are looked up again before the
-    /// next step.
+    /// The step ended at this DDL, which is its last row. The captured objects are looked up again
+    /// before the next step.
     Cut(Box<RedoRow>),
 }
 
@@ -47,10 +48,10 @@ pub enum StepEnd {
 pub struct StagedStep {
     /// The rows in redo order, to be read once.
     pub rows: StagedRows,
-    /// The point at which the step ended.
+    /// The reason why the step ended.
     pub ended_by: StepEnd,
-    /// Number of rows dropped because they name only an undo slot that has no open captured
-    /// transaction.
+    /// Number of rows dropped because their transaction ID lacks its sequence and their undo slot
+    /// has no open captured transaction.
     pub without_transaction: u64,
     /// Whether the range was read to its planned end.
     pub(super) is_whole: bool,

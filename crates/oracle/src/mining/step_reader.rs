@@ -36,7 +36,8 @@ pub(super) struct StepContext<'a> {
     pub(super) settings: &'a MiningSettings,
 }
 
-/// Filters, joins and stages the rows of one step.
+/// Filters the rows of one LogMiner query (a mining step), joins the pieces of their SQL, and
+/// collects them.
 pub(super) struct StepReader<'a> {
     objects: &'a CapturedObjects,
     only_thread: Option<RedoThread>,
@@ -44,7 +45,8 @@ pub(super) struct StepReader<'a> {
     dictionary: Dictionary,
     before: &'a Advance,
     after: Advance,
-    /// Threads that started without a redo address and have now reached the cursor's SCN.
+    /// Threads for which the cursor had no redo address, and whose rows have now reached the
+    /// cursor's SCN.
     begun: BTreeSet<RedoThread>,
     join: StatementJoin,
     /// Memory limit in bytes for rows that wait for the end of a statement.
@@ -57,11 +59,11 @@ pub(super) struct StepReader<'a> {
     lagging: BTreeSet<TableName>,
     /// Objects of rows whose table is not known.
     unnamed: BTreeSet<ObjectId>,
-    /// Objects with an unknown table whose rows are beyond the end of the step. A replay with a
-    /// dictionary from the redo must select those rows too, so that they end the step. Otherwise a
-    /// later, late row would move the mark past them.
+    /// Objects of an unknown table that have rows beyond the end of the step. If the step is reread
+    /// with a dictionary from the redo, those rows must be selected too, so that they end the step.
+    /// Otherwise a following row with a lower SCN would move the cursor past them.
     beyond: BTreeSet<ObjectId>,
-    /// The DDL that ended the step. It is not staged yet.
+    /// The DDL row that ended the step. It has not been added to the step's rows yet.
     ddl: Option<RedoRow>,
     failure: Option<OracleError>,
 }
@@ -70,8 +72,8 @@ pub(super) struct StepReader<'a> {
 struct Reached {
     scn: Scn,
     ended_by: StepEnd,
-    /// The result to return if the step ended early without progress. `None` if nothing held it
-    /// back.
+    /// The result to return if the step ended early and made no progress. `None` if the step did
+    /// not end early.
     held_back: Option<Step>,
 }
 
@@ -197,7 +199,8 @@ impl<'a> StepReader<'a> {
         self.floor.is_none_or(|floor| floor.keeps(row))
     }
 
-    /// Advances the thread's redo address past a row, and stages the row if it is wanted.
+    /// Advances the thread's redo address past a row, and adds the row to the step's rows if it is
+    /// wanted.
     pub(super) fn put(&mut self, row: RedoRow) -> Result<(), OracleError> {
         self.after.apply(&row.at);
         let Some(staged) = self.slots.resolve(row) else { return Ok(()) };
@@ -221,8 +224,9 @@ impl<'a> StepReader<'a> {
         !self.lagging.is_empty() || !self.unnamed.is_empty()
     }
 
-    /// Returns true if a row's table is known and wanted. Records unnamed objects for a replay, and
-    /// fails if the replay cannot name them either.
+    /// Returns true if a row's table is known and wanted. If the table is unknown, records the
+    /// row's object so that the step is reread with a dictionary from the redo. Fails if that
+    /// dictionary does not know the table either.
     fn is_named(&mut self, row: &RedoRow) -> Result<bool, OracleError> {
         let is_unnamed = self.objects.is_unnamed(row);
         match self.dictionary {
@@ -289,9 +293,9 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// Determines the point that the step reached. An incomplete statement and all rows that
-    /// LogMiner returned after it are left for the next step. Neither the marks nor the SCN pass
-    /// it.
+    /// Determines the cursor that the mining step reached. An incomplete statement and all rows
+    /// that LogMiner returned after it are left for the next step, so neither the cursor's redo
+    /// addresses nor its SCN pass that statement.
     fn reach(&mut self, is_ddl_open: bool) -> Result<Reached, OracleError> {
         let before = |scn, held_back| Reached { scn, ended_by: StepEnd::End, held_back };
         match (self.ddl.take(), rule!("statement.unfinished", self.join.unfinished() => None)) {

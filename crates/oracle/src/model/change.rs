@@ -16,7 +16,8 @@ pub enum Verb {
 }
 
 impl Verb {
-    /// Returns the verb of the undo row that reverses this verb.
+    /// Returns the operation that undoes this one: a delete for an insert, an insert for a delete,
+    /// and an update for an update.
     #[must_use]
     pub const fn inverse(self) -> Self {
         match self {
@@ -77,7 +78,7 @@ pub struct Change {
     pub verb: Verb,
     /// Table of the row.
     pub table: Arc<TableName>,
-    /// The table's layout version under which the SQL was written.
+    /// The version of the table's definition under which the SQL was written.
     pub table_version: u32,
     /// The row's ROWID, by which an undo row finds the change that it reverses.
     pub row_id: Box<str>,

@@ -19,7 +19,8 @@ pub enum Marks {
 /// The point up to which redo has been read and applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cursor {
-    /// First SCN that was not read. It selects logs and bounds steps; rows are selected by `marks`.
+    /// First SCN that was not read. It selects the logs and bounds the SCN range of a query. Rows
+    /// are selected by the redo addresses in `marks`.
     pub scn: Scn,
     /// The greatest applied address of each thread.
     pub marks: Marks,

@@ -3,8 +3,8 @@
 use std::fmt;
 
 /// A system change number (SCN). It records when a change was made, not where its redo is. Redo
-/// from a private strand reaches the log late, under its old SCN, so an SCN alone is never a
-/// cursor.
+/// that Oracle buffers in a private strand reaches the log late, under its old SCN, so an SCN alone
+/// cannot serve as a read position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Scn(pub u64);
 

@@ -18,7 +18,8 @@ use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 use crate::{Scn, Session};
 
-/// Orders two offsets. One that is ahead in any respect is the greater, because it may skip changes.
+/// Compares two offsets. An offset that is ahead in any respect is the greater, because moving to
+/// it may skip changes.
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     let (left, right) = (Position::read(left).ok()?, Position::read(right).ok()?);
     let orders = left.lanes.iter().flat_map(|lane| {
@@ -136,8 +137,9 @@ fn scn_at(
     })
 }
 
-/// Returns the edit that delivers the commits from `scn` on. A rewind never passes the stored resume
-/// point, where an open transaction may begin.
+/// Returns the edited offset from which the commits at `scn` and later are delivered. To deliver
+/// acknowledged commits again, mining starts no later than the stored resume SCN, because an open
+/// transaction may begin there.
 fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, ConnectorError> {
     let mut marks = stored.lanes.iter().filter_map(|lane| lane.mark);
     let deliver_again = marks.any(|mark| scn <= mark.commit.at.scn);
@@ -145,9 +147,10 @@ fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, Connector
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
-/// Returns an offset that combines an earlier position's progress with the current state, and the
-/// offset to store for it. The journal has changed since then, so the transactions that it held are
-/// read from the redo.
+/// Combines an earlier position's redo progress with the other fields of the stored position.
+/// Returns that combination, and the offset to store for it. The journal topic has changed since
+/// the earlier position, so the second offset rereads the transactions that were journaled then
+/// from the redo.
 fn restored(
     stored: &Position,
     earlier: Position,
@@ -165,8 +168,8 @@ fn restored(
     Ok((position.write(), wanted))
 }
 
-/// Detects a database that writes redo out of SCN order, as private strands do. Mining from an SCN
-/// then also reads some earlier changes, and only mining can tell which.
+/// Detects a database that writes redo out of SCN order, as Oracle does with private redo strands.
+/// Mining from an SCN then also reads some earlier changes, and only mining can tell which.
 #[derive(Default)]
 struct RedoOrder {
     /// The address and SCN of the last change of each thread.

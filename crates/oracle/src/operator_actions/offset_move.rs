@@ -28,7 +28,8 @@ pub(super) struct OffsetMove {
     /// Whether acknowledged commits are delivered again.
     #[serde(default)]
     pub(super) deliver_again: bool,
-    /// Transactions to remove from `released_xids`. An empty list removes all of them.
+    /// Transactions to remove from the offset's list of discarded transactions (`released_xids`).
+    /// An empty list removes all of them.
     pub(super) forget_released: Option<Vec<String>>,
 }
 
@@ -48,9 +49,9 @@ impl OffsetMove {
         self.judged(settings, &stored, verdict)
     }
 
-    /// Builds the offset edit. Forgotten transactions are removed from both the current and the
-    /// wanted offset, so that forgetting does not need `allow_skip`, which would also permit a
-    /// forward move.
+    /// Builds the offset edit. The transactions in `forget_released` are removed from both the
+    /// current and the wanted offset. Removing them then does not need `allow_skip`, which would
+    /// also permit a forward move.
     pub(super) fn change(&self, stored: &Position) -> Result<OffsetChange, ConnectorError> {
         let mut current = stored.clone();
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;
@@ -84,8 +85,9 @@ impl OffsetMove {
         Ok(released.iter().filter(|key| !named.is_empty() && !named.contains(key)).collect())
     }
 
-    /// Turns an accepted edit into writes. The offset is written before its event, so that no event
-    /// reports a move that did not happen.
+    /// Turns an accepted offset edit into two writes: the offset, then an event that reports the
+    /// move. In that order, no event reports a move that did not happen. Fails if the edit was
+    /// rejected.
     pub(super) fn judged(
         &self,
         settings: &Settings,

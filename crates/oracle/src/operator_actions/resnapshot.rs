@@ -30,7 +30,7 @@ pub(super) struct Resnapshot {
     /// Whether to snapshot all captured tables instead of those listed.
     all: bool,
     reason: String,
-    /// Whether to skip a gap even if the snapshot does not recover all of its changes.
+    /// Whether to skip missing redo even if the snapshot does not recover all of the changes in it.
     allow_skip: bool,
 }
 
@@ -91,8 +91,8 @@ pub(super) fn resolve(captured: &BTreeSet<String>, name: &str) -> Result<String,
     })
 }
 
-/// Returns true if redo that the stored position needs is missing. Checks as a task does, so the
-/// late first log of a new thread is not a gap.
+/// Returns true if redo that the stored position needs is missing. It uses the same check as a
+/// running task, so a new thread whose first log begins late does not count as a gap.
 fn has_gap(
     session: &mut dyn Session,
     settings: &MiningSettings,

@@ -17,7 +17,8 @@ pub(super) const SNAPSHOT: &str = "snapshot";
 const TYPES: [&str; 6] =
     [SNAPSHOT, "snapshot-pause", "snapshot-resume", "snapshot-stop", "refresh-tables", "log-state"];
 
-/// Rejects a signal that the task would ignore, because an operator relies on a requested snapshot.
+/// Fails if the task would ignore a signal: in `snapshot_only` mode, or before the first offset is
+/// stored. An operator relies on a requested snapshot, so it must not be dropped silently.
 pub(super) fn would_be_read(
     settings: &Settings,
     offset: Option<&SourceOffset>,

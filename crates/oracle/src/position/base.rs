@@ -13,12 +13,12 @@ use crate::{Identity, Scn, TransactionKey};
 pub struct Base {
     /// Database and incarnation; never changes.
     pub identity: Identity,
-    /// Incremented at each task start. Journal chunks of a later generation were never
-    /// acknowledged.
+    /// A counter that is incremented at each task start and written into each journal chunk. A
+    /// chunk with a higher generation than the stored offset's was never acknowledged.
     pub journal_generation: u64,
     /// The open transactions that this position expects to find in the journal.
     pub journaled: Journaled,
-    /// The chunks of the journaled transactions.
+    /// The journal chunks of each transaction listed in `journaled`.
     pub chunks: BTreeMap<TransactionKey, Chunks>,
     /// Reserved; 0.
     pub schema_epoch: u64,
@@ -35,7 +35,8 @@ pub struct Base {
     pub debezium_signal_topic: Option<String>,
     /// Offset of the last record that was handled in Debezium's signal topic.
     pub debezium_signal_offset: Option<u64>,
-    /// The SCN at which an operator's forward move began, until the gap is reported.
+    /// The SCN from which an operator's forward move skipped redo. It is kept until the gap has
+    /// been reported.
     pub skipped_from: Option<Scn>,
     /// Tables that were added during streaming and wait for a snapshot, as serialized by the
     /// snapshot module.

@@ -65,8 +65,8 @@ impl Acknowledged {
 pub struct CommitMark {
     /// The commit. If its row had no address, this holds the address of the preceding row.
     pub commit: CommitPoint,
-    /// The acknowledged part of the commit. It can be partial even if this is not the last commit
-    /// overall, if another thread's commits came first after a restart.
+    /// The acknowledged part of the commit. It can be partial even if another thread has a later
+    /// commit, because a restart may deliver that thread's commits first.
     pub acknowledged: Acknowledged,
 }
 
@@ -81,7 +81,7 @@ pub struct Lane {
     pub mark: Option<CommitMark>,
 }
 
-/// The progress of all redo threads: at least one lane, ordered by thread.
+/// The progress of each redo thread, ordered by thread. There is always at least one entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lanes {
     lanes: Vec<Lane>,
@@ -107,14 +107,16 @@ impl Lanes {
         Self { lanes, last: None }
     }
 
-    /// Sorts lanes by thread and removes duplicates. Returns `None` if there are none.
+    /// Sorts the progress entries by redo thread and removes duplicates. Returns `None` if there
+    /// are no entries.
     pub(super) fn of(mut lanes: Vec<Lane>) -> Option<Self> {
         lanes.sort_by_key(|lane| lane.thread);
         lanes.dedup_by_key(|lane| lane.thread);
         (!lanes.is_empty()).then_some(Self { lanes, last: None })
     }
 
-    /// Adapts the lanes to the captured threads.
+    /// Adapts the per-thread progress (one lane per redo thread) to the threads that are captured
+    /// now.
     ///
     /// The lane of a thread that is no longer captured stays, because some of its redo may be
     /// unread. A new thread begins where the lowest one resumes. That is safe, because a row of an
@@ -148,8 +150,8 @@ impl Lanes {
         self.lanes.sort_by_key(|lane| lane.thread);
     }
 
-    /// Returns true if there is more than one lane (one per redo thread). The offset then stores
-    /// each lane.
+    /// Returns true if the position covers more than one redo thread. The offset then stores each
+    /// thread's progress separately.
     pub fn are_several(&self) -> bool {
         self.lanes.len() > 1
     }

@@ -2,8 +2,8 @@
 
 use crate::TransactionKey;
 
-/// Transactions that were discarded as orphaned or too old, oldest first. A later COMMIT of one
-/// would publish only part of it.
+/// The released transactions: those that the connector discarded as orphaned or too old, oldest
+/// first. They are remembered because a later COMMIT would publish only part of such a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Released(Vec<TransactionKey>);
 
@@ -22,12 +22,12 @@ impl Released {
         self.0.push(key);
     }
 
-    /// Returns true if the transaction was released.
+    /// Returns true if the transaction was discarded as orphaned or too old.
     pub fn contains(&self, key: TransactionKey) -> bool {
         self.0.contains(&key)
     }
 
-    /// Returns the released transactions, oldest first.
+    /// Returns the discarded transactions, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = TransactionKey> + '_ {
         self.0.iter().copied()
     }

@@ -163,8 +163,8 @@ impl History {
     }
 }
 
-/// Returns true if the cursor selects a row, as the real query does: by address from the mark on,
-/// or else by SCN.
+/// Returns true if the cursor selects a row, as the real query does: by redo address if the cursor
+/// has one for the thread, and otherwise by SCN.
 pub(super) fn is_selected(row: &Row, cursor: &Cursor) -> bool {
     let mark = match &cursor.marks {
         Marks::None => None,
@@ -251,9 +251,10 @@ pub(super) fn run(
 }
 
 impl Life<'_> {
-    /// Restores a chunk, omitting frames that will be mined again. A chunk that is left empty or
-    /// has a later generation is deleted. The deletion carries the loaded position, so that the new
-    /// generation is stored only after it.
+    /// Restores a journal chunk, omitting the changes that will be mined again. A chunk that is
+    /// left empty, or was written by a later run than the stored position, is deleted. The deletion
+    /// carries the loaded position, so that this run's journal generation is stored only after the
+    /// deletion.
     fn load(&mut self, chunk: &Chunk, loaded: &Arc<Position>) {
         let resume = self.progress.position().lanes.get(chunk.first.thread).unwrap().resume;
         let frames = chunk.frames.iter().filter(|frame| resume.is_after(&frame.at));
@@ -376,8 +377,8 @@ fn raise(cursor: &mut Cursor, row: &Row) {
     cursor.marks = Marks::Threads(threads);
 }
 
-/// Returns the cursor after a step. A thread without rows is marked at its newest log. The SCN
-/// stays at or before every unread row without an address.
+/// Returns the cursor after a mining step. A thread that has no redo address yet gets the start of
+/// its newest log. The SCN stays at or before every unread row without an address.
 fn ended(mut step: Cursor, unread: &BTreeMap<RedoThread, Vec<Row>>) -> Cursor {
     let bare = unread.values().flatten().filter(|row| row.at.address.is_none());
     step.scn = bare.map(|row| row.at.scn).min().map_or(step.scn, |scn| scn.min(step.scn));

@@ -16,8 +16,8 @@ pub fn judge(change: &OffsetChange, available: &Available) -> OffsetDecision {
     verdict(change, change.allow_skip, available)
 }
 
-/// Validates an edit as [`judge`] does. `may_advance` allows a forward move, and no other kind of
-/// loss.
+/// Validates an offset edit as [`judge`] does. `may_advance` allows a forward move, but no other
+/// edit that could lose changes.
 pub(super) fn verdict(
     change: &OffsetChange,
     may_advance: bool,
@@ -95,8 +95,9 @@ fn without_stale_address(edited: &SourceOffset, change: &OffsetChange) -> Source
     edited
 }
 
-/// Restores the stored journal fields, whatever the edit says, because only the task may set them.
-/// A different generation would make acknowledged chunks look unacknowledged, or the reverse.
+/// Resets the journal fields of an edited offset to their stored values, because only the task may
+/// set them. A different journal generation would make acknowledged chunks look unacknowledged, or
+/// the reverse.
 fn with_journal(edited: &SourceOffset, current: Option<&Position>) -> SourceOffset {
     let mut edited = edited.clone();
     if let Some(current) = current {
@@ -135,8 +136,8 @@ fn same_database(
     wanted.check_identity(available.identity).map_err(|error| (error.what, keep.to_owned()))
 }
 
-/// Rejects the removal of the `threads` field, and of released transactions unless `allow_skip` is
-/// set.
+/// Rejects an edit that removes the `threads` field. Unless `allow_skip` is set, also rejects one
+/// that removes a transaction from `released_xids`.
 fn kept(wanted: &Position, current: &Position, allow_skip: bool) -> Result<(), Refusal> {
     if current.lanes.are_several() && !wanted.lanes.are_several() {
         return refuse(
@@ -177,8 +178,8 @@ fn address_moves_too(wanted: &Position, current: &Position) -> Result<(), Refusa
     )
 }
 
-/// Checks that the last commit fields are unchanged or all removed. They cannot be set, because
-/// everything before that commit would be skipped.
+/// Checks that an edit leaves the last commit fields unchanged or removes them all. Setting them is
+/// not allowed, because everything before that commit would be skipped.
 fn marks(
     edited: &SourceOffset,
     wanted: &Position,
@@ -254,9 +255,10 @@ fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bo
     }
 }
 
-/// Lowers an SCN that replaces a stored address to the start of that address's log. Unread redo
-/// from private strands may follow the address with any SCN since the log began, because only a log
-/// switch flushes them all. Otherwise a rewind could lose those changes.
+/// If an edit replaces a stored redo address with an SCN, lowers that SCN to the start of the
+/// address's log. Oracle's private redo strands are all flushed only at a log switch, so unread
+/// redo after the address may have any SCN since the log began. Without this, a rewind could lose
+/// those changes.
 fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &Available) {
     let holds_resume = |(thread, sequence): &(RedoThread, u64)| {
         resume_of(current, *thread).address.is_some_and(|address| address.sequence == *sequence)

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::{Code, Cursor, OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey};
 
-/// The progress of a running task. Each position that it creates is valid once its record and all
-/// earlier records are acknowledged, so records must be acknowledged in order.
+/// Tracks a running task's progress and creates the positions for its records. Each position is
+/// valid once its record and all earlier records are acknowledged, so records must be acknowledged
+/// in order.
 #[derive(Debug)]
 pub struct Progress {
     /// The current position. It covers the commits acknowledged before startup and all commits
@@ -27,7 +28,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Starts at a position, with the journal generation incremented.
+    /// Starts tracking progress at a position, and increments the journal generation, which numbers
+    /// the task's runs.
     ///
     /// # Errors
     /// Fails with CDC-5001 if the position does not cover all captured `threads`.
@@ -48,13 +50,14 @@ impl Progress {
         &self.position
     }
 
-    /// Returns the generation of the chunks that this task writes to the journal.
+    /// Returns this run's generation number, which the task writes into its journal chunks.
     pub fn generation(&self) -> u64 {
         self.position.base.journal_generation
     }
 
-    /// Returns the changes of a commit that must be skipped because they were acknowledged. The
-    /// floor of a first start stops applying to a thread at its first emitted commit.
+    /// Returns the part of a commit that must be skipped because it was acknowledged or precedes
+    /// the start SCN of a first start. That SCN stops applying to a thread at the thread's first
+    /// emitted commit.
     ///
     /// # Errors
     /// Fails with CDC-5001 if the commit's thread is not captured, and with CDC-7003 if some of its
@@ -67,8 +70,8 @@ impl Progress {
         skip::rule(commit, size, lane, floor, resumed.map(|lane| lane.resume))
     }
 
-    /// Checks that a committing transaction was not released. Call it before publishing any of the
-    /// transaction.
+    /// Checks that a committing transaction was not released (discarded as orphaned or too old).
+    /// Call it before publishing any of the transaction.
     ///
     /// An acknowledged commit passes. It belongs to an earlier transaction with the same key,
     /// because nothing is ever delivered after the commit of a released one.
@@ -177,7 +180,8 @@ impl Progress {
         &mut self.base().journaled
     }
 
-    /// Records the first rows of a transaction's new chunks, and forgets transactions that are no longer listed.
+    /// Records the first redo row of each of a transaction's new journal chunks. Also forgets the
+    /// chunks of transactions that the position no longer lists as journaled.
     pub(crate) fn add_chunks(&mut self, key: TransactionKey, new: Vec<crate::RedoPoint>) {
         let Base { chunks, journaled, .. } = self.base();
         chunks.retain(|key, _| journaled.contains_key(key));
@@ -187,7 +191,7 @@ impl Progress {
         }
     }
 
-    /// Records a transaction as released.
+    /// Records that a transaction was discarded as orphaned or too old.
     pub fn release(&mut self, key: TransactionKey) {
         self.base().released.add(key);
     }

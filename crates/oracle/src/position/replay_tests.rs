@@ -18,7 +18,7 @@ fn first(history: &History, floor: Option<StartFloor>) -> SourceOffset {
 }
 
 /// Returns the expected changes. In each thread, commits are omitted until the first one at or
-/// above the floor.
+/// above the start SCN `floor`.
 fn expected(history: &History, floor: Option<Scn>) -> Delivered {
     let mut begun = BTreeSet::new();
     history.changes(|commit, _| {
@@ -100,8 +100,9 @@ fn set(current: &SourceOffset, wanted: SourceOffset, allow_skip: bool) -> Source
 proptest! {
     #![proptest_config(highwater_testkit::config(1_000))]
 
-    /// The central property. It holds wherever a task stops, however many records are acknowledged,
-    /// and however the threads interleave afterwards.
+    /// Checks that a restart delivers exactly the unacknowledged changes, wherever the task
+    /// stopped, however many records were acknowledged, and however the threads interleave
+    /// afterwards.
     #[test]
     fn exactly_what_was_not_acknowledged_is_delivered(
         history in histories(),
@@ -128,7 +129,8 @@ proptest! {
         prop_assert_eq!(delivered, expected(&history, floor));
     }
 
-    /// The resume points of a run only move forward, and none passes open work.
+    /// Checks that the resume points of a run only move forward, and never pass redo that an open
+    /// transaction still needs.
     #[test]
     fn the_point_to_resume_from_never_moves_backwards(history in histories(), seed in any::<u64>()) {
         let mut draws = Draws(seed);

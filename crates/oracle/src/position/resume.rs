@@ -20,7 +20,8 @@ impl From<RedoPoint> for ResumePoint {
 }
 
 impl ResumePoint {
-    /// Returns a point at or before both this point and the open work.
+    /// Returns a point at or before both this point and `open`, the earliest redo that the thread's
+    /// open transactions still need (their open work).
     ///
     /// The open work's address suffices by itself, because everything before it in the thread has
     /// been applied and has ended. If the open work has no address, neither has the result, because
@@ -59,14 +60,14 @@ impl ResumePoint {
     }
 }
 
-/// For each thread, a point at or before all its open work. Open work is the first captured row of
-/// each open transaction, the last journaled row of a journaled one, and any pending large object
-/// change.
+/// For each thread, a point at or before all redo that unfinished transactions still need, called
+/// open work. That is the first captured row of each open transaction, the last journaled row of a
+/// journaled one, and any pending large object change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenBounds(BTreeMap<RedoThread, ResumePoint>);
 
 impl OpenBounds {
-    /// Lowers the thread's bound to include `work`.
+    /// Lowers the thread's bound, so that a restart also reads the redo at `work`.
     pub fn add(&mut self, work: RedoPoint) {
         let bound = self.0.entry(work.thread).or_insert_with(|| work.into());
         let earlier = |(bound, work): (RedoAddress, RedoAddress)| bound.min(work);
@@ -97,8 +98,8 @@ pub(super) fn read_to(cursor: &Cursor, thread: RedoThread) -> ResumePoint {
     ResumePoint { scn: cursor.scn, address }
 }
 
-/// Returns the resume point of a thread that has been read up to `read`, held back by its open
-/// work.
+/// Returns the resume point of a thread that has been read up to `read`. It is earlier than `read`
+/// if an open transaction still needs earlier redo.
 pub(super) fn resume(read: ResumePoint, open: &OpenBounds, thread: RedoThread) -> ResumePoint {
     rule!("resume.open_work", open.of(thread) => None).map_or(read, |open| read.with_open(open))
 }

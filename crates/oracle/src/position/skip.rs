@@ -28,9 +28,9 @@ impl Skip {
     }
 }
 
-/// Returns the part to skip of a commit with `size` changes. `floor` is the SCN of a first start,
-/// if it still applies. `resumed` is the thread's resume point at startup, if it must be checked
-/// (see [`check_floor`]).
+/// Returns the part to skip of a commit with `size` changes. `floor` is the start SCN of a first
+/// start, if it still applies. `resumed` is the thread's resume point at startup, if the commit
+/// must be checked against it (see [`check_floor`]).
 ///
 /// # Errors
 /// Fails with CDC-7003 as [`check_floor`] does.
@@ -94,8 +94,8 @@ fn is_same(commit: &CommitPoint, mark: &CommitPoint) -> bool {
         && rule!("skip.reused_key", commit.at.scn == mark.at.scn || is_same_row => true)
 }
 
-/// Checks that a commit after its thread's mark is not before the thread's resume point. Applies
-/// only with several threads.
+/// Checks that a commit that follows its thread's last acknowledged commit is not before the
+/// thread's resume point. Applies only with several threads.
 ///
 /// Rows are selected by address, so an earlier commit appears only if the resume point is an SCN
 /// without an address. That happens after a first start, a manual edit, or a row with an all-zero

@@ -26,16 +26,17 @@ pub(crate) const CHECK_KEY: &str = "cdc.takeover.check.transactions";
 const PENDING_FIELD: &str = "takeover_pending";
 
 impl Position {
-    /// Returns true if the position may depend on another connector's journal, whose transactions
-    /// the offset does not list.
+    /// Returns true if another connector may have written this position after moving open
+    /// transactions to its own journal. Such an offset does not list those transactions.
     pub(crate) fn may_rely_on_foreign_journal(&self) -> bool {
         let is_unmoved = |lane: &Lane| lane.mark.is_none() && lane.resume.address.is_none();
         let is_first = self.base.journal_generation == 1 && self.lanes.iter().all(is_unmoved);
         self.base.journal_generation > 0 && self.base.journaled.is_empty() && !is_first
     }
 
-    /// Requests the takeover check for open transactions on an imported offset, unless Highwater
-    /// wrote the offset's last commit.
+    /// Flags an imported offset, so that the next start checks for transactions that were open at
+    /// it. Does nothing if Highwater wrote the offset's last commit, or if no other connector's
+    /// journal can be involved.
     pub(super) fn mark_as_imported(&mut self) {
         // Only Highwater stores the size of a commit, or a count that stands for all its changes.
         let is_own = self.lanes.last().is_some_and(|mark| match mark.acknowledged {
@@ -47,8 +48,8 @@ impl Position {
         }
     }
 
-    /// Removes the request for the takeover check of open transactions. Returns true if there was
-    /// one.
+    /// Removes the flag that makes a start check an imported offset for open transactions. Returns
+    /// true if the flag was set.
     pub(crate) fn take_pending_check(&mut self) -> bool {
         Arc::make_mut(&mut self.base).extras.shift_remove(PENDING_FIELD).is_some()
     }
@@ -60,8 +61,9 @@ impl Position {
             && self.floor().is_none_or(|floor| commit.at.scn >= floor.scn)
     }
 
-    /// Records a commit as acknowledged if the position has passed it. After a forward move, the last
-    /// acknowledged commit lies further back, so moving back would deliver parts of the skipped transactions.
+    /// Records a COMMIT row as the last acknowledged commit if the position is already past it. A
+    /// forward move leaves the last acknowledged commit further back, so rewinding would otherwise
+    /// deliver parts of the skipped transactions.
     fn pass(&mut self, row: &RedoRow) {
         let commit = CommitPoint { key: row.transaction, at: row.at };
         let is_passed = row.operation == Operation::Commit
@@ -74,7 +76,8 @@ impl Position {
         }
     }
 
-    /// Moves the position back to `from`, without delivering any commit that it has passed.
+    /// Returns the position moved back to SCN `from`. A start from the result does not deliver the
+    /// commits that the original position had passed.
     fn rewound(&self, from: Scn, open: BTreeSet<TransactionKey>) -> Self {
         let mut position = self.clone();
         if position.floor().is_none() {
@@ -89,12 +92,14 @@ impl Position {
     }
 }
 
-/// Finds the transactions that are open at a position, in the redo from its SCN on.
+/// Finds the transactions that are open at a position, by scanning the redo from the position's SCN
+/// on.
 struct OpenAtPosition<'a> {
     position: &'a Position,
     /// The start of each transaction that has not ended.
     started: BTreeMap<TransactionKey, RedoPoint>,
-    /// The transactions whose commit is delivered, with the SCN of their start if the scan saw it.
+    /// The transactions whose commit a start from the position delivers, each with its start SCN if
+    /// the scan saw its START row.
     committed: BTreeMap<TransactionKey, Option<Scn>>,
 }
 

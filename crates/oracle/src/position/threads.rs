@@ -24,7 +24,7 @@ use crate::{OracleError, RedoPoint, RedoThread};
 
 /// Name of the offset field with the progress of each thread.
 pub(super) const BLOCK: &str = "threads";
-/// Name of the offset field with the journal generation in which `threads` was written.
+/// Name of the offset field that records which run (journal generation) wrote the `threads` field.
 pub(super) const GENERATION: &str = "threads_generation";
 
 /// Serializes the progress of each redo thread as the JSON text of the `threads` field.
@@ -120,9 +120,9 @@ fn holds(stored: &Lanes, commit: &CommitPoint) -> bool {
     mark.is_some_and(|mark| (mark.commit.key, mark.commit.at.scn) == (commit.key, commit.at.scn))
 }
 
-/// Applies edits of the top-level fields to the stored lanes. An SCN without an address becomes
-/// every thread's resume point. A removed last commit removes every thread's. The last commit's
-/// count always comes from the top-level fields.
+/// Applies edits of the offset's top-level fields to the stored progress of each thread. An SCN
+/// without an address becomes every thread's resume point. Removing the last commit removes it in
+/// every thread. The last commit's count always comes from the top-level fields.
 fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
     if flat.resume != stored.lowest() {
         resume_all(flat.resume, &mut stored)?;

@@ -152,7 +152,8 @@ impl History {
         }
     }
 
-    /// Marks a table as being read, and returns its entry unless that belongs to a queued request.
+    /// Marks a table as being read by a snapshot, and returns its entry. Returns `None` if the
+    /// entry belongs to a queued request.
     fn reading(&mut self, table: &str) -> Option<&mut Entry> {
         self.is_running = true;
         if !self.tables.contains_key(table) {

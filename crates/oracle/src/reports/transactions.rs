@@ -9,8 +9,8 @@ use super::journal::{Inspection, error};
 use crate::position::Position;
 use crate::{OpenTransaction, OracleError, Scn, TransactionKey};
 
-/// Maximum number of transactions listed. It exceeds the journaled and released ones together,
-/// which have priority.
+/// Maximum number of transactions listed. Journaled and discarded transactions are listed with
+/// priority, and the limit is high enough for all of them.
 const LISTED: usize = 2_000;
 
 /// The merged information about one transaction.

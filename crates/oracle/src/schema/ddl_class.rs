@@ -49,7 +49,8 @@ pub enum DdlClass {
 }
 
 impl DdlClass {
-    /// Returns true if the table's layout must be read to learn the statement's effect.
+    /// Returns true if the table's definition must be read from the data dictionary to learn the
+    /// statement's effect.
     pub const fn reads_layout(&self) -> bool {
         matches!(
             self,
@@ -94,7 +95,8 @@ const OBJECTS_WITH_TEXT: [&str; 10] = [
     "TYPE",
     "VIEW",
 ];
-/// Maximum number of words searched between CREATE and TABLE. No release has more than five.
+/// Maximum number of words searched between CREATE and TABLE. No Oracle release allows more than
+/// five.
 const LONGEST_PREFIX: usize = 8;
 const CONSTRAINTS: [&str; 5] = ["CONSTRAINT", "PRIMARY", "UNIQUE", "FOREIGN", "CHECK"];
 pub(super) const PARTITIONS: [&str; 4] =
@@ -272,8 +274,8 @@ fn alter(mut rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// Classifies an ALTER INDEX. The key is the first usable index by name, so a rename, a rebuild or
-/// UNUSABLE may change it.
+/// Classifies an ALTER INDEX. A table's record key may be its first usable unique index by name, so
+/// RENAME, REBUILD or UNUSABLE may change the key.
 fn alter_index(rest: Words<'_>) -> DdlClass {
     let mut after = rest.clone();
     let is_other = name(&mut after)
@@ -380,8 +382,8 @@ fn enable(rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// Classifies a storage clause, which column clauses may follow. In policies, archives and deletion
-/// rules, words such as ADD and DROP belong to the clause itself.
+/// Classifies an ALTER TABLE that begins with a storage clause. It changes columns if ADD, MODIFY
+/// or DROP follows. After ILM, NO or ANNOTATIONS, those words belong to the storage clause itself.
 fn storage(verb: &str, clauses: Words<'_>) -> DdlClass {
     let is_alone = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
     let is_more = !is_alone && outside(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));

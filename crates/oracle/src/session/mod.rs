@@ -15,9 +15,9 @@ use crate::{
 /// The class of a database error, which determines how it is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ErrorClass {
-    /// The connection or instance is unavailable. Reopen the session and repeat the step.
+    /// The connection or instance is unavailable. Reopen the session and read the same redo again.
     Transient,
-    /// The step cannot be read now. Repeat it.
+    /// The range of redo cannot be read now. Read it again.
     StepRetry,
     /// A log that the catalog lists cannot be read.
     LogPurged,
@@ -25,7 +25,8 @@ pub enum ErrorClass {
     Privilege,
     /// The statement took longer than allowed and was cancelled.
     Timeout,
-    /// The session exhausted its server memory. Reopen it and use a smaller step.
+    /// The session exhausted its server memory. Reopen the session and mine a smaller range of
+    /// redo.
     OutOfMemory,
     /// Undo for a read at an earlier SCN is gone.
     SnapshotTooOld,
@@ -190,7 +191,8 @@ pub enum Dictionary {
 /// The parameters for starting LogMiner.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MiningStart {
-    /// Logs to add; empty in range mode, where the database finds them itself.
+    /// The logs to add to the LogMiner session. Empty if the database finds them itself from the
+    /// SCN range.
     pub logs: Vec<RedoLog>,
     /// `STARTSCN`.
     pub start: Scn,
@@ -215,10 +217,10 @@ pub struct RowMark {
 /// A filter for LogMiner rows within the range that was passed to `start_mining`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowQuery {
-    /// One mark per thread. Rows of a thread without a mark, and rows with an all-zero address, are
-    /// selected by `from` instead.
+    /// The lower bound on redo addresses in each thread. Rows of a thread without such a bound, and
+    /// rows with an all-zero address, are selected by `from` instead.
     pub marks: Vec<RowMark>,
-    /// First SCN for rows that no mark selects.
+    /// First SCN for the rows that `marks` does not apply to.
     pub from: Scn,
     /// Exclusive upper SCN bound. [`Scn::MAX`] for none.
     pub until: Scn,
@@ -227,8 +229,8 @@ pub struct RowQuery {
     /// Tables whose row changes are wanted, whatever their object. Interval and automatic list
     /// partitions are created without a DDL in the redo.
     pub tables: Vec<TableName>,
-    /// Row changes of objects that the dictionary does not know, which have no table name, are
-    /// wanted only below this SCN.
+    /// The SCN below which changes to objects that the dictionary does not know are selected too.
+    /// Such rows have no table name.
     pub unnamed_until: Scn,
     /// Users whose changes and transactions are left out.
     pub excluded_users: Vec<String>,

@@ -25,7 +25,8 @@ pub enum TableRows<'a> {
     Behind {
         /// The unique key columns that define the order. Empty for ROWID order.
         order: &'a [ColumnLayout],
-        /// [`TableRow::frontier`] of the last row already read. Empty at the start of the table.
+        /// The sort key ([`TableRow::frontier`]) of the last row already read. Empty at the start
+        /// of the table.
         frontier: &'a [String],
         /// An SQL condition that the rows must meet.
         condition: Option<&'a str>,

@@ -13,7 +13,8 @@ use super::{TableSettings, own_topics, routing_name};
 use crate::delivery::DebeziumSettings;
 use crate::{TableName, Verb};
 
-/// The values that `debezium.defaults=true` sets in addition to those of every source.
+/// The defaults that `debezium.defaults=true` sets for Oracle, in addition to those that it sets
+/// for every source connector.
 pub(crate) const DEFAULTS: &[(&str, &str)] = &[
     ("topic.routing", "table"),
     ("cdc.topic.template", "${prefix}.${schema}.${table}"),
@@ -24,8 +25,8 @@ pub(crate) const DEFAULTS: &[(&str, &str)] = &[
 const SKIPPED: &str = "skipped.operations";
 const SIGNAL_TABLE: &str = "signal.data.collection";
 
-/// Keys of OSO's connector that select Highwater's own format. They cannot be combined with
-/// Debezium's value formats.
+/// Keys inherited from OSO's Oracle connector that select Highwater's own record format. They
+/// cannot be combined with Debezium's value formats.
 const OWN_FORMAT: [&str; 3] =
     ["cdc.decimal.mode", "cdc.temporal.mode", "cdc.field.name.adjustment.mode"];
 

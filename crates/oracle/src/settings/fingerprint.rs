@@ -54,7 +54,8 @@ mod tests {
         }
     }
 
-    /// A misspelled key would always read as empty, so the fingerprint would ignore it.
+    /// Checks that every key in the fingerprint is defined. A misspelled key would always read as
+    /// empty, so the fingerprint would ignore the setting.
     #[test]
     fn every_fingerprinted_key_is_defined() {
         let definition = crate::settings::definition();

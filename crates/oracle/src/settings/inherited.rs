@@ -4,7 +4,8 @@
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 
-/// The `connector.class` of OSO's connector. Under this class, an unset key has OSO's default.
+/// The `connector.class` of OSO's Oracle connector, whose configurations Highwater accepts. Under
+/// this class, an unset key has OSO's default.
 pub(crate) const CLASS: &str = "sh.oso.connect.oracle.OracleCdcSourceConnector";
 
 /// A key for which only some values are supported.
@@ -12,7 +13,7 @@ struct Fixed {
     key: &'static str,
     /// The accepted values, besides the empty one.
     taken: &'static [&'static str],
-    /// The key's default under [`CLASS`], if that default is not supported.
+    /// The key's default in OSO's connector ([`CLASS`]), if Highwater does not support that value.
     their_default: Option<&'static str>,
     /// The reason and the remedy, used in the reference and in the error message.
     why: &'static str,

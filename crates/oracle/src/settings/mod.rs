@@ -67,7 +67,8 @@ pub struct Settings {
     pub lobs: LobSettings,
     /// Settings for snapshots.
     pub snapshot: SnapshotSettings,
-    /// The schedule of dictionary builds. `None` if builds are disabled.
+    /// The schedule for writing the data dictionary into the redo. `None` if these builds are
+    /// disabled.
     pub builds: Option<BuildSettings>,
     /// Settings for building records.
     pub records: RecordSettings,
@@ -88,7 +89,8 @@ pub struct Settings {
     pub batch: BatchLimits,
     /// Time that a stopping task waits for the engine.
     pub shutdown_timeout: Duration,
-    /// Whether a takeover reads open transactions from their start.
+    /// Whether transactions that are open at an offset taken over from another connector are read
+    /// again from their start.
     pub(crate) checks_takeover: bool,
 }
 
@@ -145,7 +147,8 @@ impl Settings {
     }
 }
 
-/// Returns the routing of the connector's records: a trail or per-table topics.
+/// Returns the routing of the connector's records: one topic for all tables (a trail), or one topic
+/// per table.
 pub fn routing(config: &Config) -> Routing {
     let prefix = config.text("cdc.topic.prefix").to_owned();
     match routing_name(config) {

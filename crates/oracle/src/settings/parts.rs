@@ -41,9 +41,10 @@ pub struct QuerySettings {
 /// Settings for building records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordSettings {
-    /// `cdc.topic.prefix`: the trail's name, or the prefix of the per-table topics.
+    /// `cdc.topic.prefix`: the name of the single topic for all tables, or the prefix of the
+    /// per-table topics.
     pub prefix: String,
-    /// The routing of records: a trail or per-table topics.
+    /// The routing of records: one topic for all tables, or one topic per table.
     pub routing: Routing,
     /// Template for per-table topic names, if one is configured.
     pub template: Option<String>,
@@ -119,7 +120,7 @@ fn ora_number(name: &str) -> Result<u32, Problem> {
     })
 }
 
-/// Maximum overhead of a chunk's record in bytes: its key and the metadata of its payload.
+/// Maximum overhead of a journal chunk's record in bytes: its key and the metadata of its payload.
 const CHUNK_HEAD: usize = 2_048;
 
 /// Reads the settings for the journal topic.

@@ -33,7 +33,8 @@ fn problem(key: &str, what: impl Into<String>) -> Option<Problem> {
     Some(Problem::new(key, what))
 }
 
-/// Rejects several PDBs in range mode, where the session is inside a single PDB.
+/// Rejects several PDBs when mining by SCN range (`cdc.mining.mode`), because the session is then
+/// inside a single PDB.
 fn containers(config: &Config) -> Option<Problem> {
     let count = config.list("cdc.database.pdbs").len();
     if config.text("cdc.mining.mode") != "range" || count < 2 {

@@ -18,7 +18,7 @@ pub fn own_topics(config: &Config) -> OwnTopics {
     own
 }
 
-/// Returns the configurable topics, each with its key.
+/// Returns the configurable internal topics, each with the configuration key that names it.
 fn keyed(own: &mut OwnTopics) -> [(&'static str, &mut Arc<str>); 5] {
     [
         ("cdc.ops.topic", &mut own.ops),

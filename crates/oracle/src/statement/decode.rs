@@ -92,7 +92,7 @@ fn sql(line: &Value) -> Option<String> {
     }
 }
 
-/// Returns the name of an operation whose text needs no parsing.
+/// Returns the name of an operation code whose SQL is not parsed.
 const fn plain(code: u64) -> &'static str {
     match code {
         0 => "internal",
@@ -184,7 +184,8 @@ fn hinted(value: Value) -> Value {
     members.into()
 }
 
-/// Returns the result for a write to a large column: its row, and the extra member `said`.
+/// Returns the JSON members for a write to a large object or similar column: the table row that is
+/// written, and the extra member `said`.
 fn written(op: &str, row: Option<&WrittenRow<'_>>, said: (&str, Value)) -> Members {
     let owner = row.map(|row| row.owner.as_ref());
     let mut members = members(op, owner, row.map(|row| row.table.as_ref()));

@@ -8,7 +8,7 @@ use memchr::memchr_iter;
 use super::error::StatementError;
 use super::scanner::Quoted;
 
-/// Returns the unescaped text of a literal.
+/// Returns the unescaped text of the literal in a piece of an XML document or extended string.
 ///
 /// XML pieces and extended strings may or may not have their inner quotes doubled, and the declared
 /// `amount` decides. If it is absent or matches neither reading, paired quotes are treated as

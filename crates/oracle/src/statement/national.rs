@@ -5,7 +5,8 @@ use memchr::memchr2;
 use super::error::StatementError;
 use super::scanner::Quoted;
 
-/// A national text being assembled from pieces. A piece may end in the middle of a surrogate pair.
+/// An NCHAR or NVARCHAR2 value being assembled from pieces. A piece may end in the middle of a
+/// surrogate pair.
 #[derive(Default)]
 pub(super) struct National {
     text: String,

@@ -2,8 +2,8 @@
 
 use memchr::memchr;
 
-/// Number of 16-byte pieces searched before falling back to `memchr`, whose setup costs about as
-/// much.
+/// Number of 16-byte pieces that are searched directly before falling back to `memchr`. Setting up
+/// `memchr` costs about as much as searching this many.
 const PIECES: usize = 2;
 
 /// A 16-byte piece of text. Most names fit in one, so the search does not branch on their length.

@@ -9,10 +9,11 @@ use tokio::sync::watch;
 use crate::settings::Settings;
 use crate::{ErrorClass, OracleError, Session, Sessions};
 
-/// Minimum pause after the query fails.
+/// Minimum pause after the heartbeat action query fails.
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
-/// Handle of the thread that repeats the query. Dropping it stops the thread.
+/// Handle of the thread that runs the heartbeat action query periodically. Dropping the handle
+/// stops the thread.
 pub(super) struct ActionQuery {
     failure: watch::Receiver<Option<String>>,
     _running: Sender<()>,
@@ -60,7 +61,7 @@ impl ActionQuery {
         Ok(Some(Self { failure, _running: running }))
     }
 
-    /// Returns the query's error while it fails.
+    /// Returns the error of the heartbeat action query for as long as the query keeps failing.
     pub(super) fn warning(&self) -> Option<String> {
         self.failure.borrow().clone()
     }

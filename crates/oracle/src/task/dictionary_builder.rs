@@ -13,7 +13,8 @@ const DAY_S: i64 = 86_400;
 /// Delay before a failed build is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
-/// Handle of the build thread. Dropping it stops the thread after any build in progress.
+/// Handle of the thread that writes the data dictionary into the redo. Dropping the handle stops
+/// the thread after any build in progress.
 pub(crate) struct DictionaryBuilder {
     /// The result of each build.
     pub(crate) outcomes: Receiver<Result<(), SessionError>>,
@@ -63,8 +64,8 @@ impl BuildLoop {
         }
     }
 
-    /// Builds a dictionary and returns the time until the next build. At startup, it builds only if
-    /// the archived logs contain none.
+    /// Writes the data dictionary into the redo, and returns the time until the next build. At
+    /// startup, it builds only if the archived logs contain no dictionary.
     fn build(&self, is_first: bool) -> Result<Duration, SessionError> {
         let mut session = self.sessions.open(&self.builds.database, &self.queries)?;
         let due = (self.builds.time_of_day_s - session.utc_offset_s()?).rem_euclid(DAY_S);
@@ -96,8 +97,8 @@ fn has_dictionary(session: &mut dyn Session) -> Result<bool, SessionError> {
     Ok(false)
 }
 
-/// Returns the time until the next build. Builds are due at second `first_s` of 1 January 1970 and
-/// at every interval since, so restarts neither delay nor add builds.
+/// Returns the time until the next dictionary build. Builds are due at `first_s` seconds after the
+/// Unix epoch and every `interval_s` seconds since, so restarts neither delay nor add builds.
 fn until_next(now_s: u64, first_s: u64, interval_s: u64) -> Duration {
     let interval_s = interval_s.max(1);
     Duration::from_secs(interval_s - now_s.saturating_sub(first_s) % interval_s)

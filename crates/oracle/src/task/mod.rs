@@ -57,8 +57,8 @@ impl OracleTask {
     }
 
     /// Checks a stored offset that another connector may have written, and moves it back to the
-    /// oldest transaction that was open there. Returns the offset to store instead, or `None` if
-    /// the stored one stays.
+    /// start of the oldest transaction that was open at that offset. Returns the offset to store
+    /// instead, or `None` if no change is needed.
     async fn offset_for_takeover(
         &self,
         start: &Start,

@@ -25,7 +25,7 @@ pub(crate) struct EngineThread {
     items: mpsc::Receiver<Vec<SourceItem>>,
     /// Items received from the channel but not yet returned.
     received: VecDeque<SourceItem>,
-    /// The engine's progress. `None` until its first turn.
+    /// The engine's progress. `None` until the first iteration of the engine's loop.
     pub(crate) progress: watch::Receiver<Option<EngineProgress>>,
     /// Sends stored offsets to the engine.
     pub(crate) stored: watch::Sender<Option<SourceOffset>>,
@@ -120,8 +120,8 @@ impl EngineThread {
 /// The bounded queue from the engine to the task. Sending blocks while it is full.
 #[derive(Clone)]
 struct Queue {
-    /// Records are sent in batches, because waking the task costs as much as building several
-    /// records.
+    /// The channel to the task. Records are sent in batches, because waking the task costs as much
+    /// as building several records.
     items: mpsc::Sender<Vec<SourceItem>>,
     stored: watch::Receiver<Option<SourceOffset>>,
     is_stopped: Arc<AtomicBool>,

@@ -10,8 +10,9 @@ pub(super) struct OpenBounds {
     threads: BTreeMap<RedoThread, ThreadBounds>,
 }
 
-/// The bounds of one thread. The lowest SCN and the lowest address may belong to different
-/// transactions, because a private strand's redo reaches the log late, under its old SCN.
+/// The starting points of one thread's open transactions. The lowest SCN and the lowest address may
+/// belong to different transactions, because redo that Oracle buffers in a private strand reaches
+/// the log late, under its old SCN.
 #[derive(Debug, Default)]
 struct ThreadBounds {
     scns: BTreeSet<(Scn, TransactionKey)>,
@@ -36,8 +37,8 @@ impl OpenBounds {
         }
     }
 
-    /// Returns the lowest SCN and address of each thread with open work. The address is `None` if
-    /// any of that work has none.
+    /// Returns, for each thread, the lowest SCN and redo address that open transactions still need.
+    /// The address is `None` if any of those transactions has none.
     pub(super) fn oldest(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.threads.iter().filter_map(|(&thread, bounds)| {
             let &(scn, _) = bounds.scns.first()?;

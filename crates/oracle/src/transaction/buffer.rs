@@ -31,7 +31,7 @@ pub struct BufferCounts {
     pub opened: u64,
     /// Transactions that committed.
     pub committed: u64,
-    /// Transactions that were dropped: rolled back, released or discarded.
+    /// Number of transactions that were rolled back, or discarded as orphaned or too old.
     pub dropped: u64,
     /// Transactions that were moved to disk.
     pub spilled: u64,
@@ -71,7 +71,8 @@ impl Buffer {
         })
     }
 
-    /// Records a START row. It opens no entry, because most transactions change no captured row.
+    /// Records a transaction's START row. The transaction is not opened in the buffer yet, because
+    /// most transactions change no captured row.
     pub fn start(&mut self, key: TransactionKey, start: Start) {
         if rule!("xid.zero_start", !key.xid.is_zero() => true) {
             self.starts.put(key, start);
@@ -159,8 +160,8 @@ impl Buffer {
         entry.into_committed(commit, time_us).map(Some)
     }
 
-    /// Drops a transaction that was rolled back, released or discarded. Returns its summary, or
-    /// `None` if it had no captured change.
+    /// Drops a transaction that was rolled back, or discarded as orphaned or too old. Returns its
+    /// summary, or `None` if it had no captured change.
     pub fn rollback(&mut self, key: TransactionKey) -> Option<EntrySummary> {
         self.starts.remove(key);
         let entry = self.take(key)?;
@@ -168,9 +169,9 @@ impl Buffer {
         Some(entry.summary())
     }
 
-    /// Handles a ROLLBACK row that lacks its transaction's sequence, which may end only a rollback
-    /// to a savepoint. Drops the transaction and returns its summary if all its changes were
-    /// undone.
+    /// Handles a ROLLBACK row whose transaction ID lacks its sequence. Such a row may mark only a
+    /// rollback to a savepoint, so the transaction is dropped, and its summary returned, only if
+    /// all its changes were undone.
     ///
     /// # Errors
     /// Fails with CDC-3002 if spilled changes cannot be read back.
@@ -195,8 +196,8 @@ impl Buffer {
         Some(entry)
     }
 
-    /// Adds a transaction's frames from the journal. Record its START row first, and call
-    /// [`journaled`](Self::journaled) after the last frame.
+    /// Adds a transaction's frames (changes and undo rows) from the journal topic. Record its START
+    /// row first, and call [`journaled`](Self::journaled) after the last frame.
     ///
     /// # Errors
     /// Same as [`add`](Self::add) and [`undo`](Self::undo).
@@ -215,8 +216,8 @@ impl Buffer {
         Ok(())
     }
 
-    /// Marks all of a transaction's frames as journaled, so that it does not hold the position back
-    /// until its next frame.
+    /// Records that all of a transaction's changes and undo rows are in the journal topic. A
+    /// restart then needs no redo for the transaction until its next row is added.
     pub fn journaled(&mut self, key: TransactionKey) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.bounds().for_each(|bound| self.bounds.remove(key, &bound));
@@ -225,8 +226,9 @@ impl Buffer {
         }
     }
 
-    /// Returns the point from which a restart must read, for each thread with open work. The lowest
-    /// SCN and the lowest address may belong to different transactions.
+    /// Returns the point from which a restart must read, for each thread whose redo an open
+    /// transaction still needs. The lowest SCN and the lowest address may belong to different
+    /// transactions.
     pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.bounds.oldest()
     }

@@ -53,16 +53,16 @@ pub struct Entry {
 /// The range of a transaction's redo in one thread.
 #[derive(Clone, Copy, Debug)]
 struct Span {
-    /// The first frame that is not journaled, from which a restart must read. `None` if all are
-    /// journaled.
+    /// The first change or undo row that is not in the journal topic, from which a restart must
+    /// read. `None` if all are in the journal.
     bound: Option<RedoPoint>,
     last: RedoPoint,
 }
 
-/// The journaled prefix of a transaction.
+/// The leading part of a transaction that has been written to the journal topic.
 #[derive(Clone, Copy, Debug)]
 struct Journaled {
-    /// Size of the journaled frames, in bytes.
+    /// Size in bytes of the changes and undo rows that have been written to the journal topic.
     frames: u64,
     last: RedoPoint,
 }
@@ -130,7 +130,7 @@ impl Entry {
         self.last
     }
 
-    /// Returns the last row that was added, if it has this ROWID.
+    /// Returns the redo position of the last row that was added, if that row has this ROWID.
     pub(crate) fn last_of(&self, row_id: &str) -> Option<RedoPoint> {
         (self.last_row_id == row_id).then_some(self.last)
     }
@@ -165,7 +165,8 @@ impl Entry {
         self.journaled.map(|journaled| journaled.last)
     }
 
-    /// Returns the frames that are not yet journaled, oldest first.
+    /// Returns the frames (changes and undo rows) that are not yet in the journal topic, oldest
+    /// first.
     ///
     /// # Errors
     /// Fails if they cannot be read back from disk. Reading each frame can fail in the same way.
@@ -173,7 +174,7 @@ impl Entry {
         self.log.read(self.journaled.map_or(0, |journaled| journaled.frames))
     }
 
-    /// Returns true if some frames are not yet journaled.
+    /// Returns true if some changes or undo rows are not yet in the journal topic.
     pub fn has_frames_to_journal(&self) -> bool {
         self.journaled.map_or(0, |journaled| journaled.frames) < self.log.len()
     }
@@ -246,7 +247,7 @@ impl Entry {
         }
     }
 
-    /// Marks all frames as journaled.
+    /// Records that all changes and undo rows so far are in the journal topic.
     pub(super) fn journaled(&mut self) {
         self.journaled = Some(Journaled { frames: self.log.len(), last: self.last });
         for span in &mut self.spans {
@@ -264,7 +265,7 @@ impl Entry {
         self.log.is_write_due()
     }
 
-    /// Moves the transaction's frames to disk.
+    /// Moves the transaction's changes and undo rows to disk.
     pub(super) fn spill(&mut self, directory: &mut SpillDirectory) -> Result<(), SpillError> {
         let spilled = self.log.spill(self.key, directory);
         self.count_memory();

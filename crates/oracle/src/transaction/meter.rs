@@ -19,7 +19,7 @@ impl Meter {
     }
 }
 
-/// One holder's share of a meter. It is released on drop.
+/// One holder's share of a shared byte counter. The share is subtracted from the total on drop.
 #[derive(Debug)]
 pub(super) struct Held {
     meter: Meter,

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use super::entry::{Entry, EntrySummary};
 use crate::{ClientSession, Code, OracleError, RedoPoint, Scn, TransactionKey};
 
-/// Policy for an orphaned transaction (`cdc.transaction.orphan.action`).
+/// Policy for an orphaned transaction, which is still buffered although the database no longer
+/// lists it (`cdc.transaction.orphan.action`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OrphanAction {
     /// The transaction is dropped as if rolled back. A later COMMIT of it stops the task.
@@ -37,13 +38,14 @@ pub struct OpenInDatabase<'a> {
     pub scn: Scn,
 }
 
-/// A possible orphan: the database no longer lists it, and its end was not found in the redo that
-/// must contain it.
+/// A buffered transaction that may be an orphan: the database no longer lists it, but its COMMIT or
+/// ROLLBACK was not found in the redo that must contain it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Suspect {
     /// The transaction.
     pub transaction: EntrySummary,
-    /// The client session, which must also be gone. `None` if no START row named one.
+    /// The transaction's client session, which must also be gone for the transaction to count as an
+    /// orphan. `None` if no START row named a session.
     pub session: Option<ClientSession>,
 }
 
@@ -52,14 +54,14 @@ pub struct Suspect {
 pub struct OrphanWatch {
     settings: OrphanSettings,
     checked: Instant,
-    /// Transactions that were absent at the last check.
+    /// Buffered transactions that the database did not list at the last check.
     absent: HashMap<TransactionKey, Absence>,
-    /// Transactions that were absent at the last check and have a change waiting for its large
-    /// objects.
+    /// Transactions that the database did not list at the last check, and that have a change
+    /// waiting for its large objects.
     absent_waiting: HashMap<TransactionKey, Absence>,
 }
 
-/// The first check at which a transaction was absent.
+/// The first check at which the database did not list a transaction.
 #[derive(Clone, Copy, Debug)]
 struct Absence {
     /// The transaction's first row, which distinguishes it from a later one with the same key.
@@ -84,9 +86,9 @@ impl OrphanWatch {
         now.saturating_duration_since(self.checked) >= self.settings.interval
     }
 
-    /// Returns the transactions in `waiting` for which no more redo can arrive. A change that waits
-    /// for its large objects is in neither the buffer nor the journal, and would hold the position
-    /// back forever.
+    /// Returns the transactions in `waiting` for which no more redo can arrive. Each has a change
+    /// that waits for its large objects. Such a change is in neither the buffer nor the journal,
+    /// and would otherwise keep the position from advancing forever.
     pub fn abandoned(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -108,7 +110,8 @@ impl OrphanWatch {
     }
 
     /// Runs a check and returns the possible orphans. `mined` is the first unread SCN, the lowest
-    /// of all threads. A suspect that has a session is an orphan only if that session is gone.
+    /// of all threads. A returned transaction with a known client session is an orphan only if that
+    /// session is gone.
     pub fn check<'a>(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -137,8 +140,8 @@ impl OrphanWatch {
         suspects
     }
 
-    /// Returns true if a suspect must be released, which is never the case while its session is
-    /// alive.
+    /// Returns true if a possible orphan must be discarded. That is never the case while its client
+    /// session is alive.
     ///
     /// # Errors
     /// Fails with CDC-7002 if the action is to fail.
@@ -151,7 +154,8 @@ impl OrphanWatch {
     }
 }
 
-/// Creates a suspect. LogMiner reports an unknown session as number 0.
+/// Describes a buffered transaction as a possible orphan. A session number of 0 means that LogMiner
+/// does not know the session.
 fn suspect(entry: &Entry) -> Suspect {
     let session = entry.start().map(|start| &start.session);
     let session = session.filter(|session| session.number != 0).cloned();

@@ -11,11 +11,12 @@ use crate::transaction::undo_resolver::{Blocks, Mark};
 use crate::transaction::undo_states::{UndoState, UndoStates};
 use crate::{OracleError, Verb};
 
-/// Approximate number of downgraded (possibly only partly undone) large object changes handled per
-/// pass over the log.
+/// Approximate number of partly undone large object changes that are handled in one pass over the
+/// transaction's log.
 const CHANGES_PER_PASS: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
-/// Removes downgraded (possibly only partly undone) large object changes whose row was rolled back.
+/// Removes the large object changes that may be only partly undone (downgraded), if the insert of
+/// their row was rolled back too.
 pub(super) fn sweep(fates: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
     if fates.downgraded() == 0 {
         return Ok(());
@@ -80,8 +81,9 @@ impl RowHistory {
         }
     }
 
-    /// Removes everything done to the row since its insert. An insert with a placeholder ROWID is
-    /// not among the events; it would precede them all, or follow the last delete.
+    /// Handles the undo of an insert by removing the insert and the row's later large object
+    /// changes. An insert with a placeholder ROWID is not in this history; it would precede all
+    /// events, or follow the last delete.
     fn undo_insert(&mut self, fates: &mut UndoStates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
             fates.remove(*number);

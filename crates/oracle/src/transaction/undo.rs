@@ -32,8 +32,8 @@ fn lacks_row_id(change: &ChangeKey) -> bool {
 pub struct UndoCounts {
     /// Number of changes that were removed.
     pub removed: u64,
-    /// Number of locator changes kept as updates with unavailable values. Such a change may hold
-    /// several calls, and an undo row reverses only one.
+    /// Number of large object changes that were kept as updates with unavailable values. Such a
+    /// change may consist of several `DBMS_LOB` calls, and an undo row reverses only one.
     pub downgraded: u64,
     /// Number of undo rows that matched no change.
     pub unmatched: u64,
@@ -84,7 +84,8 @@ impl Undo {
     }
 }
 
-/// Returns the effect of an undo row with verb `undo` on the newest remaining change of its row.
+/// Returns the effect of an undo row with operation `undo` on the newest change to the same table
+/// row that has not been undone.
 ///
 /// An UPDATE never undoes an INSERT or a DELETE. Several calls on a large object form one change
 /// with several undos, and the leftover undos would otherwise remove the row itself.

@@ -13,16 +13,18 @@ use super::undo::{ChangeKey, Undo, UndoCounts, UndoEffect, verdict};
 use super::undo_states::{UndoState, UndoStates};
 use crate::{Image, OracleError, Verb};
 
-/// Maximum number of cached changes. Beyond it, changes are reread from the log when needed.
+/// Maximum number of changes cached for matching undo rows. Further changes are reread from the
+/// transaction's log when needed.
 const HELD: usize = if cfg!(test) { 6 } else { 4096 };
 
-/// Maximum number of waiting undos. Beyond it, they are resolved in one pass over the log.
+/// Maximum number of undo rows that wait to be matched with a change. Beyond this number, they are
+/// all resolved in one pass over the transaction's log.
 const WAITING: usize = if cfg!(test) { 5 } else { 1 << 16 };
 
 /// Approximate memory per cached change or waiting undo, in bytes.
 const COST: usize = 200;
 
-/// The identifying fields of a frame in a log.
+/// The identifying fields of a change or undo row in a transaction's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Mark {
     /// A change.
@@ -46,7 +48,7 @@ impl Mark {
     }
 }
 
-/// A log that can be read from its end in blocks.
+/// A transaction's log of changes and undo rows that can be read backwards in blocks.
 pub(super) trait Blocks {
     /// Returns the number of blocks.
     fn blocks(&self) -> usize;
@@ -54,7 +56,7 @@ pub(super) trait Blocks {
     /// Returns the range of change indexes in a block.
     fn numbers(&self, block: usize) -> Range<u64>;
 
-    /// Returns the identifying fields of a block's frames, oldest first.
+    /// Returns the identifying fields of a block's changes and undo rows, oldest first.
     fn marks(&self, block: usize) -> Result<Vec<Mark>, OracleError>;
 }
 
@@ -152,9 +154,9 @@ impl UndoResolver {
         }
     }
 
-    /// Handles an undo that does not refer to the newest remaining change. If it directly follows
-    /// the undo of a downgraded change of the same row, it reverses another call of that change.
-    /// Otherwise it waits for an older change.
+    /// Handles an undo row that does not match the newest remaining change. If it directly follows
+    /// the undo of a large object change to the same table row, it reverses another `DBMS_LOB` call
+    /// of that change. Otherwise it is kept until an older change matches it.
     fn older(
         &mut self,
         undo: &Undo,
@@ -171,8 +173,8 @@ impl UndoResolver {
         if self.waiting.count > WAITING { self.settle_waiting(log) } else { Ok(()) }
     }
 
-    /// Removes and returns the newest remaining change from the cache, after applying the undos
-    /// that wait for it.
+    /// Removes and returns the newest cached change that remains after the waiting undo rows are
+    /// applied.
     fn surface(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
         while let Some(top) = self.pop(log)? {
             if self.stands(&top) {
@@ -201,7 +203,8 @@ impl UndoResolver {
         }
     }
 
-    /// Applies the undos that wait for a change, and returns true if the change remains.
+    /// Applies the waiting undo rows that match a change, and returns true if the change was not
+    /// undone.
     fn stands(&mut self, key: &ChangeKey) -> bool {
         while let Some((place, undo)) = self.waiting.first_for(key) {
             match verdict(undo, key.verb) {
@@ -223,8 +226,9 @@ impl UndoResolver {
         true
     }
 
-    /// Undoes a change. A locator change is only downgraded, because it may consist of several
-    /// calls and an undo reverses one.
+    /// Undoes a change. A change made through a large object locator is instead kept with
+    /// unavailable values, because it may consist of several `DBMS_LOB` calls and an undo row
+    /// reverses only one.
     fn take(&mut self, key: &ChangeKey) {
         match key.image {
             Image::Statement => self.fates.remove(key.number),
@@ -263,7 +267,8 @@ fn standing(marks: Vec<Mark>, fates: &UndoStates) -> Vec<ChangeKey> {
     marks.into_iter().filter_map(change).collect()
 }
 
-/// Undos that did not refer to the newest remaining change, by ROWID.
+/// Undo rows that did not match the newest remaining change and wait to be matched with an older
+/// one, by ROWID.
 #[derive(Debug, Default)]
 struct Waiting {
     rows: HashMap<Box<str>, VecDeque<WaitingUndo>>,
@@ -284,8 +289,8 @@ impl Waiting {
         self.count += 1;
     }
 
-    /// Returns the first waiting undo of the change's row that follows the change, as its index in
-    /// the row's queue and its verb.
+    /// Finds the first waiting undo row that follows a change and has the same ROWID. Returns its
+    /// index in that ROWID's queue, and its operation.
     fn first_for(&self, key: &ChangeKey) -> Option<(usize, Verb)> {
         let row = self.rows.get(&key.row_id)?;
         let place = row.partition_point(|undo| undo.changes <= key.number);

@@ -6,8 +6,8 @@
 pub(super) enum UndoState {
     /// The change was not undone.
     Stands,
-    /// The change is kept as an update whose large objects are unavailable. It cannot be undone
-    /// again.
+    /// The change may be only partly undone, so it is kept as an update whose large objects are
+    /// unavailable. It cannot be undone again.
     Downgraded,
     /// The change was undone.
     Removed,

@@ -116,8 +116,8 @@ fn tables(it: &mut Translator<'_>, key: &str, pattern: &str) -> (PropertyOutcome
     }
 }
 
-/// Removes `head` from the start of each alternative only, because a schema may have the same name
-/// as the database.
+/// Removes the database name `head` from the start of each `|` alternative of a pattern. Other
+/// occurrences stay, because a schema may have the same name as the database.
 fn without(pattern: &str, head: &str) -> String {
     let alternative = |text: &str| match text.split_once(head) {
         Some((before, rest)) if before.trim_matches(['^', '(']).is_empty() => {

@@ -52,10 +52,11 @@ struct Product {
     /// Returns the connector's defaults that differ from Highwater's.
     defaults: fn(&Properties) -> Vec<(&'static str, &'static str)>,
     rules: Rules,
-    /// The rules that keep the connector's record formats. They take precedence, and are empty if
-    /// the formats cannot be kept.
+    /// The rules that preserve the old connector's record formats. They take precedence over the
+    /// other rules, and are empty if the formats cannot be preserved.
     format_rules: Rules,
-    /// Description of how the connector's records differ from Highwater's in any configuration.
+    /// A description of the differences between the old connector's records and Highwater's that no
+    /// configuration removes.
     forms: &'static str,
     /// Derives from the connector's offsets an SCN from which no change is lost.
     start: fn(&Properties, &[takeover::Entry]) -> Result<Scn, String>,
@@ -135,8 +136,8 @@ fn product(old: &Properties) -> Result<&'static Product, String> {
     })
 }
 
-/// Gives the connector a new name. Offsets are stored by name, and the old connector's must not be
-/// read as Highwater's.
+/// Gives the connector a new name. Offsets are stored by connector name, and Highwater must not
+/// read the old connector's offsets as its own.
 fn name(it: &mut Translator<'_>, value: &str) -> (PropertyOutcome, String) {
     it.new.set("name", format!("{value}-highwater"));
     (

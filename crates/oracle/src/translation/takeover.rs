@@ -58,8 +58,8 @@ fn is_in_snapshot(offset: &SourceOffset) -> bool {
     (is_on("snapshot") && !is_on("snapshot_completed")) || is_on("incremental_snapshot_collections")
 }
 
-/// Returns the lowest SCN of Confluent's offsets. It has one for the redo, and one per table that
-/// may lag behind.
+/// Returns the lowest SCN in the offsets of Confluent's connector, which has one offset for the
+/// redo, and one per table that may lag behind.
 pub(super) fn of_confluent(entries: &[Entry]) -> Result<Scn, String> {
     if !entries.iter().any(|entry| entry.partition.0.contains_key("sidPdb")) {
         return Err("the offsets do not include the redo offset (the one with sidPdb)".to_owned());

@@ -16,7 +16,8 @@ highwater_conformance::suite!(Oracle, column_filter);
 
 struct Oracle {
     script: Script,
-    /// One spill folder per start, because the thread of a crashed task ends only at its next record.
+    /// The spill directories, one per task start. A directory cannot be reused, because the thread
+    /// of a crashed task keeps running until its next record.
     spill_dirs: Vec<TempDir>,
 }
 

@@ -183,8 +183,8 @@ proptest! {
         }
     }
 
-    /// Only INSERT is tested, because a prefix of an UPDATE or DELETE can be a valid statement for
-    /// another row.
+    /// Checks that a truncated INSERT is rejected. Other statements are not tested, because a
+    /// prefix of an UPDATE or DELETE can be a valid statement for another row.
     #[test]
     fn truncated_insert_is_rejected(
         owner in name(),

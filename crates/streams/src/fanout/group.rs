@@ -67,7 +67,8 @@ pub(crate) struct FanoutGroup {
     shelf: Mutex<ChunkCache>,
 }
 
-/// A chunk that is built or being built. Dropping the last reference cancels the work.
+/// A chunk of formatted records that is built or being built. Dropping the last reference cancels
+/// the work.
 pub(crate) struct PendingChunk {
     pub(crate) from: Arc<ReadState>,
     /// Resolves to `None` if the task was aborted or panicked.

@@ -19,8 +19,8 @@ pub(crate) enum Gap {
     /// The client lost a grant that it had when its position was issued. That data is omitted from
     /// here on.
     Withdrawn,
-    /// The rest of a transaction is missing, because a new generation (delivery history) began in
-    /// the middle of it, for example after an offset move.
+    /// The rest of a transaction is missing, because the source began a new delivery history
+    /// (generation) in the middle of it, for example after an offset move.
     Cut,
 }
 

@@ -24,7 +24,8 @@ pub(crate) struct Held {
 /// The relation of a record to the key change whose delete is waiting for its create.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
-    /// A repeat of the same delete. The source stopped before the create was durable.
+    /// The record repeats the waiting delete, because the source stopped before the create was
+    /// durable.
     Again,
     Tombstone,
     Create,

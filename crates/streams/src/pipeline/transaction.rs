@@ -140,7 +140,7 @@ impl Transactions {
         }
     }
 
-    /// Records whether the record that was just shown is a gap.
+    /// Records whether the record just sent to the client was a gap record.
     pub(super) fn shown(&mut self, hw: &Hw, is_gap: bool) {
         let Some(lane) = &hw.lane else { return };
         match is_gap {
@@ -160,8 +160,9 @@ impl Transactions {
         self.open.is_empty()
     }
 
-    /// Detects the end of a transaction that was sent as unfinished. Returns its last header if the
-    /// new record ends it but cannot carry the end indicator itself.
+    /// Detects the end of a transaction that was sent to the client as unfinished. Returns the
+    /// header of the transaction's last record if the new record ends the transaction but cannot
+    /// carry the end indicator itself.
     pub(super) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
         let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
         if !extent.is_open() || (is_shown && extent.has(hw)) {
@@ -196,7 +197,8 @@ impl Transactions {
         TransactionInfo { indicator, ordinal, is_headless, is_unfinished }
     }
 
-    /// Returns the transaction's last header if this record is the last one to be sent.
+    /// Returns the header of the transaction's last record in the log, if this record is the last
+    /// one of the transaction to be sent.
     pub(crate) fn end(&self, hw: &Hw, info: TransactionInfo) -> Option<&Hw> {
         let extent = self.extent(hw).filter(|_| matches!(info.indicator, Some("E" | "W")))?;
         Some(&extent.reached)

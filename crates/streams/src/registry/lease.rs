@@ -44,8 +44,8 @@ struct LeaseTable {
 }
 
 struct Holder {
-    /// The holder's claim id, until it is read back from the topic. Other claims read before then
-    /// are older.
+    /// The ID of the holder's claim, until that claim is read back from the topic. Claims of other
+    /// servers that are read before then are older, and do not supersede it.
     unread: Option<Uuid>,
     lease: oneshot::Sender<Infallible>,
 }

@@ -27,9 +27,9 @@ impl Heartbeats {
         Self { interval, due: Instant::now() + interval, to_reach: Some(end) }
     }
 
-    /// Returns the watermarks to report, raised to the end offset seen at connect. Watched
-    /// watermarks lag, and a client that writes and then connects must receive that write before
-    /// `CAUGHT_UP`.
+    /// Returns the watermarks to report, raised to at least the end offset seen at connect. The
+    /// watermarks from the log watcher may lag, and a client that writes and then connects must
+    /// receive that write before `CAUGHT_UP`.
     pub(crate) fn edges(&self, watched: Watermarks) -> Watermarks {
         let last_stable = watched.last_stable.max(self.to_reach.unwrap_or(0));
         Watermarks {

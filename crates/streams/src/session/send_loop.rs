@@ -151,8 +151,9 @@ impl<'a> SendLoop<'a> {
         Ok(())
     }
 
-    /// Adds a run to the current message, and flushes as needed. Only a single oversized record can
-    /// make a message exceed `bufferSize`, whose default is some clients' message size limit.
+    /// Adds a group of consecutive records to the current message, and flushes as needed. Only a
+    /// single oversized record can make a message exceed `bufferSize`, whose default is some
+    /// clients' message size limit.
     async fn add(&mut self, run: &Run) -> Result<(), CloseReason> {
         let most = self.session.admission.stream.resource.buffer_size;
         if self.message.bytes + run.text.len() as u64 > most {

@@ -25,8 +25,8 @@ use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 
-/// Maximum number of steps in one decision. It needs two queries, which are repeated after a purge
-/// and after a wait.
+/// Maximum number of steps in deciding where a saved position resumes. A decision needs two log
+/// queries, which are repeated after a purge and after a wait.
 const MAX_DECISION_STEPS: usize = 12;
 
 /// The starting point of a connection, as reported to the client.

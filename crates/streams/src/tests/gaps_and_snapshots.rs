@@ -35,7 +35,8 @@ async fn a_gap_names_its_row_and_is_sent_once() {
     assert_eq!(server.backlog(&format!("begin={}", pos(&all[1]))).await, all[2..]);
 }
 
-/// Released clients fail on a COMMIT directly after a GAP.
+/// Checks that a transaction with a gap ends either in a COMMIT or in the GAP record, because
+/// released clients fail on a COMMIT directly after a GAP.
 #[tokio::test]
 async fn a_transaction_with_a_gap_ends_in_a_commit_or_in_the_gap() {
     for (at, expected) in [

@@ -92,8 +92,8 @@ impl Source {
     }
 }
 
-/// Returns the offsets that a client must see. It uses a set of record ids, independently of the
-/// lane marks under test.
+/// Returns the offsets that a client must see. Duplicates are found with a set of record ids,
+/// independently of the duplicate suppression under test.
 fn expected(trail: &[ReadRecord]) -> Vec<i64> {
     let mut seen = HashSet::new();
     trail

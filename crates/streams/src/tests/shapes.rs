@@ -80,7 +80,8 @@ async fn every_record_including_the_error_is_a_cloud_event() {
     assert_eq!(error["data"]["op_type"], "ERROR");
 }
 
-/// If this hash changed, every stored position would be rejected.
+/// Checks that the settings hash of a default stream is unchanged since the first release. If it
+/// changed, every stored position would be rejected.
 #[test]
 fn the_contract_of_a_plain_stream_is_that_of_the_first_release() {
     let plain = Resource::parse(&json!({"source": {"trail": TRAIL}})).unwrap();

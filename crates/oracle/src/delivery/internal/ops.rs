@@ -17,11 +17,12 @@ pub enum OpsKind {
     Startup,
     /// The task stops because of an error.
     Stop,
-    /// A DDL was read.
+    /// A DDL statement was read from the redo.
     DdlSeen,
     /// A DDL changed a table's layout.
     DdlApplied,
-    /// A mining step was repeated with the dictionary that matches its redo.
+    /// A range of redo was mined again with a data dictionary stored in the redo, because the
+    /// current dictionary no longer matches its rows.
     DictionaryReplay,
     /// A dictionary build into the redo succeeded or failed.
     DictionaryBuild,
@@ -37,7 +38,7 @@ pub enum OpsKind {
     DecodeErrorDlq,
     /// A transaction was discarded because of its age.
     TransactionDiscarded,
-    /// A transaction was released because its session no longer exists.
+    /// An open transaction was dropped as an orphan, because its database session no longer exists.
     TransactionOrphanReleased,
     /// A database transaction is split across several Kafka transactions.
     TransactionSplit,

@@ -80,8 +80,8 @@ proptest! {
         prop_assert_eq!(&value(&deleted)["before"], &image(&before));
     }
 
-    /// A restart after any record loses nothing. It repeats only records that the stored position
-    /// does not cover, with all parts of a change together.
+    /// Checks that a restart after any record loses nothing. The restart repeats only records that
+    /// the stored position does not cover, with all parts of a change together.
     // dbz-2544
     #[test]
     fn restart_delivers_exactly_the_uncovered_changes(
@@ -119,7 +119,7 @@ proptest! {
         prop_assert!(places.is_sorted_by(|a, b| a < b), "{places:?}");
     }
 
-    /// Column names are user input too.
+    /// Checks that any column name round-trips, because column names are user input too.
     #[test]
     fn any_column_name_round_trips(names in prop::collection::hash_set("[^\"\u{0}]{1,12}", 2..5)) {
         let names: Vec<String> = names.into_iter().collect();

@@ -13,7 +13,8 @@ use crate::schema::ColumnType;
 pub(crate) enum Rewrite {
     /// A decimal gets exactly this many fractional digits.
     Scale(usize),
-    /// A whole number must have an exact `double`, or two keys could become one.
+    /// A whole number is accepted only if a `double` represents it exactly. Otherwise two keys
+    /// could become equal.
     ExactDouble,
     /// A timestamp becomes ISO 8601 with its own offset, and at least this many fractional digits.
     Iso(usize),
@@ -77,7 +78,8 @@ fn number(
 }
 
 impl Rewrite {
-    /// Rewrites the text of a [`Form`]. Returns `None` if the value would change.
+    /// Applies the rewrite to a value's canonical text (see [`Form`]). Returns `None` if the
+    /// rewrite would change the value.
     pub(crate) fn apply(self, text: &str) -> Option<String> {
         let (sign, unsigned) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
         match self {

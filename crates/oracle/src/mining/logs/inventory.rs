@@ -23,8 +23,8 @@ pub struct InventoryRequest<'a> {
     pub threads: &'a [ThreadState],
     /// The capture mode, which decides whether online logs are mined.
     pub capture: CaptureMode,
-    /// Whether the threads' `is_open` is reliable. A standby's control file does not record which
-    /// instances of the primary are up.
+    /// Whether the `is_open` flags in `threads` are reliable. They are not on a standby, whose
+    /// control file does not record which instances of the primary are up.
     pub knows_open: bool,
 }
 
@@ -39,8 +39,8 @@ pub struct InventoryRequest<'a> {
 pub struct Inventory {
     /// Logs after the cursor, by thread.
     pub threads: BTreeMap<RedoThread, ThreadLogs>,
-    /// The first SCN for which some thread's log is not listed yet. [`Scn::MAX`] if all logs are
-    /// listed, including the current ones.
+    /// The first SCN at which some thread's redo is in a log that is not listed yet. [`Scn::MAX`]
+    /// if all logs are listed, including the current ones.
     pub horizon: Scn,
 }
 
@@ -105,7 +105,7 @@ pub fn oldest(
         .collect()
 }
 
-/// Returns the first SCN of the oldest log after which no log is missing.
+/// Returns the first SCN of the unbroken sequence of available logs that ends with the newest log.
 fn first_whole(copies: &BTreeMap<u64, &RedoLog>) -> Option<Scn> {
     let mut oldest: Option<&RedoLog> = None;
     for log in copies.values().rev() {
@@ -195,9 +195,9 @@ fn purged_error(log: &RedoLog) -> OracleError {
     )
 }
 
-/// Checks that no log is missing before a thread's first one. That log must begin at or before the
-/// cursor, contain the thread's mark, have sequence 1, or follow a log that ended by the cursor. In
-/// the last case, the thread was closed in between.
+/// Checks that no log is missing before a thread's first listed log. That log must begin at or
+/// before the cursor's SCN, not follow the cursor's redo address, have sequence 1, or follow a log
+/// that ended by the cursor's SCN. In the last case, the thread was closed between the two logs.
 fn check_begin(
     logs: &[RedoLog],
     cursor: &Cursor,
@@ -254,7 +254,8 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
     )
 }
 
-/// Returns the first SCN for which the thread's log is not listed.
+/// Returns the SCN from which a thread may have redo that is not in `logs`. Returns the maximum SCN
+/// if no more redo is expected from the thread.
 fn end_of(
     thread: RedoThread,
     logs: &[RedoLog],

@@ -5,7 +5,7 @@ use crate::{Cursor, Scn};
 
 use super::inventory::Inventory;
 
-/// The logs and SCN range of one mining step.
+/// The logs and SCN range of one mining step, which is one LogMiner query.
 ///
 /// In each thread, the step takes the rows before the first row whose SCN is at or above `until`.
 /// Later rows wait, whatever their SCN. Each thread is thus read in log order: its commits are
@@ -16,20 +16,20 @@ use super::inventory::Inventory;
 /// its end SCN, above which it has no rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// First SCN of the next step.
+    /// Exclusive end of this mining step, and the first SCN of the next.
     pub until: Scn,
     /// Exclusive end of the range requested from LogMiner. [`Scn::MAX`] if a log is still being
     /// written.
     pub mined_until: Scn,
-    /// Start of the range requested from LogMiner.
+    /// First SCN of the range requested from LogMiner.
     pub start: Scn,
     /// The logs that cover the range.
     pub logs: Vec<RedoLog>,
 }
 
 impl Plan {
-    /// Plans the step from the cursor up to `until`, which must not exceed the inventory's
-    /// `settled` SCN.
+    /// Plans the mining step from the cursor up to `until`. The redo of all threads must be
+    /// complete up to `until`, as reported by the inventory's `settled` method.
     pub fn new(inventory: &Inventory, cursor: &Cursor, until: Scn) -> Self {
         let goes_on = |log: &&RedoLog| log.first < until && until < log.next;
         let mined_until =
@@ -40,7 +40,8 @@ impl Plan {
         Self { until, mined_until, start, logs }
     }
 
-    /// Returns the parameters for starting LogMiner. In range mode, LogMiner finds the logs itself.
+    /// Returns the parameters for starting LogMiner. If `is_range_mode` is true, no logs are
+    /// passed, and LogMiner finds them from the SCN range.
     pub fn mining_start(&self, is_range_mode: bool) -> MiningStart {
         let end = match self.mined_until {
             Scn::MAX => Scn::MAX,
@@ -51,9 +52,9 @@ impl Plan {
     }
 }
 
-/// Returns the SCN at which LogMiner starts: the beginning of the oldest log. No row in a log
-/// precedes the log's first SCN, because private strands are flushed at the log switch at the
-/// latest.
+/// Returns the SCN at which LogMiner starts: the beginning of the oldest log. No row in a log has
+/// an SCN below the log's first, because Oracle flushes its private redo buffers (strands) at the
+/// log switch at the latest.
 fn start(logs: &[RedoLog], cursor: &Cursor) -> Scn {
     let first = logs.iter().map(|log| log.first).min();
     rule!("late.log_start", first.map_or(cursor.scn, |first| first.min(cursor.scn)) => cursor.scn)

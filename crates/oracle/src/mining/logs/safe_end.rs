@@ -5,8 +5,8 @@ use crate::Scn;
 use super::inventory::Inventory;
 use crate::mining::settings::CaptureMode;
 
-/// Returns the first SCN that a step may not read. `current` is the current SCN, taken before the
-/// threads and logs were listed. On a standby it is the applied SCN.
+/// Returns the first SCN that a mining step must not read. `current` is the current SCN, taken
+/// before the threads and logs were listed. On a standby it is the applied SCN.
 ///
 /// In online mode, the bound is the current SCN. It does not ensure completeness: a row below it
 /// may reach its log later, from a private strand or from an instance that has not written it yet.

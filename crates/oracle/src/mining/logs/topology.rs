@@ -16,7 +16,7 @@ pub struct Topology {
     pub database: Database,
     /// `DEST_ID` of the archive destination that is read.
     pub destination: u32,
-    /// Whether the database finds the logs of a range itself.
+    /// Whether LogMiner is given only an SCN range, for which the database finds the logs itself.
     pub is_range_mode: bool,
     /// The redo threads that are enabled.
     pub enabled: Vec<RedoThread>,

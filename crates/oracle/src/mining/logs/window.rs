@@ -9,8 +9,8 @@ use crate::{Code, OracleError, Scn};
 /// Number of consecutive timeouts on a single log after which the task stops.
 const TIME_OUTS: u32 = 3;
 
-/// The number of logs that a step reads. It grows after a fast step and shrinks after a timeout.
-/// The unit is logs, because an SCN range can hold any amount of redo.
+/// The number of logs that one LogMiner query (a mining step) reads. It grows after a fast step and
+/// shrinks after a timeout. The unit is logs, because an SCN range can hold any amount of redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Window {
     logs: u32,
@@ -30,9 +30,9 @@ impl Window {
         self.logs
     }
 
-    /// Returns the SCN at which the next step ends: after the window's number of logs, or at the
-    /// safe end. Counts the distinct log ends strictly between `from` and `safe_end`, across all
-    /// threads.
+    /// Returns the SCN at which the next mining step ends: after the window's number of logs, or at
+    /// `safe_end` if that comes first. Logs are counted by their distinct end SCNs strictly between
+    /// `from` and `safe_end`, across all threads.
     pub fn end<'a>(
         &self,
         from: Scn,

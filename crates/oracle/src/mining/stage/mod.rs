@@ -15,9 +15,9 @@ use row::StagedRow;
 /// Size of a frame's header in bytes: its length and its checksum.
 const HEAD: usize = 8;
 
-/// Collects the rows of a step. A step is applied only after it has been read completely, so a
-/// failure midway has no effect. Rows beyond the memory limit go to an unnamed file, which
-/// disappears with the process.
+/// Collects the rows of one LogMiner query (a mining step). A step is applied only after it has
+/// been read completely, so a failure midway has no effect. Rows beyond the memory limit go to an
+/// unnamed file, which disappears with the process.
 #[derive(Debug)]
 pub struct Stage {
     memory: VecDeque<StagedRow>,
@@ -131,7 +131,8 @@ fn checksum(length: u32, frame: &[u8]) -> u32 {
     sum.finalize() as u32
 }
 
-/// The rows of a step in the order in which they were staged. They are read once.
+/// The rows of a mining step, in the order in which they were collected. They can be read only
+/// once.
 #[derive(Debug)]
 pub struct StagedRows {
     memory: VecDeque<StagedRow>,

@@ -2,14 +2,16 @@
 
 use crate::RedoRow;
 
-/// A staged row, with its statement joined and its transaction resolved.
+/// A mined row that is ready to be applied: the pieces of its SQL are joined, and its transaction
+/// is identified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StagedRow {
     /// A row as LogMiner returned it.
     Whole(RedoRow),
-    /// A ROLLBACK row whose transaction was identified only by its slot. It does not end the
-    /// transaction by itself, because some servers also write such a row after a rollback to a
-    /// savepoint. The transaction has ended if all its changes were undone.
+    /// A ROLLBACK row whose transaction ID lacks its sequence, so that only the undo slot
+    /// identified the transaction. The row alone does not end the transaction, because some servers
+    /// also write such a row after a rollback to a savepoint. The transaction has ended if all its
+    /// changes were undone.
     PartialRollback(RedoRow),
 }
 

@@ -17,7 +17,7 @@ use crate::{Scn, TransactionKey};
 enum Act {
     /// A change whose redo is written at once.
     Write,
-    /// A change whose redo waits in a private strand.
+    /// A change whose redo waits in a private strand, a buffer that reaches the log later.
     Hold,
     /// The private strands are flushed to the log.
     Flush,
@@ -247,8 +247,8 @@ impl Run {
         self.fake.faults.clear();
     }
 
-    /// Restarts at the cursor. The rows at the marks are read again, because they may not have been
-    /// delivered.
+    /// Restarts the miner at its cursor. The rows at the cursor's redo addresses are read again,
+    /// because they may not have been delivered.
     fn restart(&mut self) {
         let cursor = self.miner.cursor().clone();
         for (thread, driven) in &mut self.threads {

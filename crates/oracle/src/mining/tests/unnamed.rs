@@ -53,8 +53,9 @@ fn rows_of_a_dropped_object_are_replayed_with_a_redo_dictionary() {
     assert!(fake.queries.last().unwrap().objects.contains(&GONE));
 }
 
-/// If the replay omitted the unnamed row, it would not end there, and a later row would move the
-/// mark past the unnamed row.
+/// Checks that rereading a step with a redo dictionary also selects the row of a dropped object
+/// that ended the step. Otherwise the step would not end there, and a later row would move the
+/// cursor past that row.
 #[test]
 fn unnamed_row_that_ends_a_step_is_included_in_the_replay() {
     let mut fake = with_dictionary();

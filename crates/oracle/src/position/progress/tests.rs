@@ -196,8 +196,8 @@ fn commit_of_a_released_transaction_is_an_error() {
     assert_eq!(refused, Err(Code::OrphanReleaseViolation));
 }
 
-/// A restart rereads the earlier commit, whose key was reused by a transaction that was later
-/// released.
+/// Checks that a restart accepts an earlier commit that it rereads, although a later transaction
+/// reused the same key and was discarded.
 #[test]
 fn earlier_commit_with_the_key_of_a_released_transaction_passes() {
     let mut progress = start(first(1), 1);
@@ -292,8 +292,8 @@ fn positions_can_be_sent_between_threads() {
     sent::<Progress>();
 }
 
-/// Redo with a lower SCN may reach the log later, so a commit without an address is not a safe
-/// resume point.
+/// Checks that a commit without a redo address does not become a resume point, because redo with a
+/// lower SCN may reach the log later.
 #[test]
 fn commit_without_an_address_is_not_a_resume_point() {
     let mut progress = start(first(1), 1);

@@ -5,7 +5,7 @@ use super::super::Position;
 use super::*;
 use crate::{Code, Marks, RedoAddress, Scn};
 
-/// Thread 2 is behind, and thread 1 has the last commit.
+/// A `threads` field in which thread 2 lags and thread 1 has the last commit.
 const BLOCK_OF_TWO: &str = concat!(
     r#"{"1":{"resume_scn":500,"resume_rs_id":"0x000032.00000008.0010","resume_ssn":0,"#,
     r#""commit_scn":510,"commit_xid":"3:1.1.9","commit_rs_id":"0x000032.00000009.0010","#,
@@ -118,7 +118,8 @@ fn an_edit_that_cannot_be_for_all_threads_is_refused() {
     }
 }
 
-/// A release that does not know the `threads` field has run and incremented the generation.
+/// Checks that the `threads` field is ignored after an older release, which does not know the
+/// field, has run and incremented the journal generation.
 #[test]
 fn stale_threads_field_from_an_older_release_is_ignored() {
     for moved in [

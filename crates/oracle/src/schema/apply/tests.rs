@@ -86,8 +86,8 @@ fn unchanged_layout_creates_no_version() {
     assert_eq!(bench.current(), Some(1));
 }
 
-/// Mining lags two DDLs behind. The first sees the effect of both, and the second makes the version
-/// exact.
+/// Checks mining that lags two DDL statements behind the dictionary. The first statement yields an
+/// inexact table version with the effect of both, and the second makes the version exact.
 #[test]
 fn a_dictionary_that_is_ahead_gives_an_inexact_version_until_it_is_caught_up() {
     let mut bench = Bench::new();
@@ -167,7 +167,8 @@ fn renamed_table_continues_under_its_new_name() {
     assert_eq!(bench.current(), None);
 }
 
-/// A crash may lose the offset after a DDL, while the DDL's table description survives.
+/// Checks that applying a DDL statement again yields the same table version. A crash may lose the
+/// offset after the statement, while the table description survives.
 #[test]
 fn replayed_ddl_yields_the_same_version() {
     let mut first = Bench::new();

@@ -327,7 +327,8 @@ const VOCABULARY: &[&str] = &[
 proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
-    /// A mining step always ends after a statement whose class changes object numbers.
+    /// Checks that the captured objects are looked up again after every class of statement that
+    /// changes object numbers.
     #[test]
     fn classes_that_change_object_numbers_always_refresh_objects(
         words in prop::collection::vec(prop::sample::select(VOCABULARY), 1..8),

@@ -20,11 +20,11 @@ pub struct ChunkRecords<'a> {
     journaled: &'a mut Journaled,
     entry: &'a Entry,
     frames: Frames<'a>,
-    /// A frame that did not fit and begins the next chunk.
+    /// A change or undo row that did not fit into the previous chunk and begins the next one.
     next: Option<Frame>,
     /// The table versions that the written changes refer to.
     versions: BTreeSet<(Arc<TableName>, u32)>,
-    /// The first row of each chunk that was returned.
+    /// The redo position of the first row of each journal chunk returned so far.
     firsts: Vec<RedoPoint>,
 }
 
@@ -54,7 +54,7 @@ impl<'a> ChunkRecords<'a> {
         std::mem::take(&mut self.versions)
     }
 
-    /// Returns the first row of each chunk that was returned.
+    /// Returns the redo position of the first row of each journal chunk that the iterator produced.
     pub(crate) fn into_firsts(self) -> Vec<RedoPoint> {
         self.firsts
     }

@@ -13,17 +13,19 @@ use crate::{OracleError, RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey
 
 /// The parts of the stored position that the journal loader needs.
 pub trait StoredPosition {
-    /// Returns the position's journal generation.
+    /// Returns the position's journal generation, the number of the task run that stored it.
     fn generation(&self) -> u64;
 
     /// Returns the point from which a thread's redo is read again, inclusive.
     fn resume(&self, thread: RedoThread) -> RedoPoint;
 
-    /// Returns true if the position lists the transaction as released or discarded.
+    /// Returns true if the position lists the transaction as discarded, because it was orphaned or
+    /// too old.
     fn is_released(&self, key: TransactionKey) -> bool;
 }
 
-/// The first pass: an index of the chunks in the topic. The last record for a key wins.
+/// An index of the chunks in the journal topic, built in the first of two passes over the topic.
+/// The last record for a key wins.
 #[derive(Debug)]
 pub struct JournalIndex {
     server: String,
@@ -48,9 +50,9 @@ pub struct StaleChunks {
     pub unacknowledged: u64,
     /// Chunks that a later run wrote again.
     pub superseded: u64,
-    /// Chunks all of whose rows are mined again.
+    /// Number of chunks whose rows will all be read from the redo again.
     pub mined_again: u64,
-    /// Chunks of transactions that were released or discarded.
+    /// Number of chunks of transactions that were discarded as orphaned or too old.
     pub released: u64,
 }
 
@@ -71,7 +73,8 @@ pub struct Returning {
     pub changes: u64,
 }
 
-/// The second pass: returns the frames of the valid chunks.
+/// The journal chunks that are valid for the stored position. It returns their changes and undo
+/// rows during the second pass over the topic.
 #[derive(Debug)]
 pub struct JournalPlan {
     /// Valid chunks that have not been read yet.
@@ -201,8 +204,9 @@ impl JournalPlan {
         Ok(())
     }
 
-    /// Returns tombstones for the stale chunks. They must be the task's first records, under the
-    /// position as it was loaded, before any record with the new generation.
+    /// Returns tombstones for the journal chunks that are no longer needed. They must be the task's
+    /// first records and carry the position as it was loaded, before any record with this run's
+    /// journal generation.
     pub fn tombstones(&self) -> &[JournalRecord] {
         &self.tombstones
     }
@@ -217,7 +221,7 @@ impl JournalPlan {
         self.transactions.keys().copied()
     }
 
-    /// Returns summaries of the transactions to restore. Call it before any frame is taken.
+    /// Returns summaries of the transactions to restore. Call it before the first call of `frames`.
     pub fn returning(&self) -> Vec<Returning> {
         let firsts = self.unread.values().filter(|(key, _)| key.number == 0);
         let told = |(key, IndexedChunk { head, .. }): &(ChunkKey, IndexedChunk)| {
@@ -230,8 +234,8 @@ impl JournalPlan {
         firsts.filter_map(told).collect()
     }
 
-    /// Returns the first row of each valid chunk, by transaction. Call it before any frame is
-    /// taken.
+    /// Returns the first redo row of each valid chunk, by transaction. Call it before the first
+    /// call of `frames`.
     pub(crate) fn firsts(&self) -> BTreeMap<TransactionKey, Vec<RedoPoint>> {
         let mut firsts = BTreeMap::<_, Vec<_>>::new();
         for (key, found) in self.unread.values() {
@@ -240,14 +244,15 @@ impl JournalPlan {
         firsts
     }
 
-    /// Returns the START rows of the transactions to restore. The buffer needs them before their
-    /// frames.
+    /// Returns the START rows of the transactions to restore. They must be added to the buffer
+    /// before the transactions' changes.
     pub fn starts(&self) -> &[(TransactionKey, Start)] {
         &self.starts
     }
 
-    /// Returns the frames of a record in the second pass, or `None` if it is not a valid chunk.
-    /// `place` is its offset in the topic. The frames must be added to the buffer in this order.
+    /// Returns the frames (changes and undo rows) of a journal record in the second pass, or `None`
+    /// if the record is not a valid chunk. `place` is its offset in the topic. The frames must be
+    /// added to the buffer in this order.
     ///
     /// # Errors
     /// Fails with CDC-4002 if the chunk is corrupt.
@@ -323,7 +328,8 @@ fn began(head: &ChunkHead) -> Scn {
     head.start.as_ref().map_or(head.first_captured.scn, |start| start.at.scn)
 }
 
-/// Extends the restored range of a frame's thread to include the frame.
+/// Extends the range of redo that was restored from the journal, in the frame's thread, to include
+/// this change or undo row.
 fn restore(restored: &mut BTreeMap<RedoThread, Restored>, frame: &Frame) {
     let Some(address) = end(frame).address.or(begin(frame).address) else { return };
     let new = Restored { through: address, rows: 0 };

@@ -62,7 +62,7 @@ pub struct JournalSettings {
 #[derive(Debug)]
 pub struct Journal {
     settings: JournalSettings,
-    /// The journal generation of this run.
+    /// The number of this task run (its generation), which is written into each chunk.
     generation: u64,
     open: HashMap<TransactionKey, Journaled>,
     ended: BTreeMap<TransactionKey, Ended>,
@@ -71,7 +71,7 @@ pub struct Journal {
 /// An open transaction that is in the journal.
 #[derive(Clone, Debug)]
 pub(super) struct Journaled {
-    /// The generation that wrote each chunk, by its number.
+    /// The generation (task run) that wrote each chunk, indexed by chunk number.
     pub(super) chunks: Vec<u64>,
     /// The end of the last chunk.
     pub(super) last: RedoPoint,
@@ -103,13 +103,15 @@ impl Restored {
     }
 }
 
-/// The way a journaled transaction ended. Its chunks can be deleted once a stored position reflects
-/// that end.
+/// The way a transaction in the journal ended. Its chunks can be deleted once a stored position
+/// reflects that end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// Committed at this row. The end is stored once a position covers all changes of the commit.
+    /// The transaction committed at this row. Its chunks can be deleted once a stored position
+    /// covers all changes of the commit.
     Committed(RedoPoint),
-    /// Released or discarded. The end is stored once a position lists the transaction as released.
+    /// The transaction was discarded as orphaned or too old. Its chunks can be deleted once a
+    /// stored position lists it as released.
     Released,
 }
 
@@ -136,8 +138,9 @@ impl Journal {
         Self { settings, generation, open, ended: BTreeMap::new() }
     }
 
-    /// Returns true if an open transaction is in the journal. A rollback row without a sequence
-    /// does not end such a transaction, because its chunks cannot be removed atomically.
+    /// Returns true if an open transaction is in the journal. A ROLLBACK row whose transaction ID
+    /// lacks its sequence does not end such a transaction, because its chunks cannot be removed
+    /// atomically.
     pub fn contains(&self, key: TransactionKey) -> bool {
         self.open.contains_key(&key)
     }
@@ -180,8 +183,8 @@ impl Journal {
             || changes > self.settings.threshold_changes
     }
 
-    /// Returns the chunks for a transaction's unjournaled frames. After all are emitted, the caller
-    /// must call `Buffer::journaled`.
+    /// Returns the chunks for a transaction's changes and undo rows that are not yet in the
+    /// journal. After emitting all chunks, the caller must call `Buffer::journaled`.
     ///
     /// # Errors
     /// Fails if the frames cannot be read back from disk. Reading each chunk can fail in the same
@@ -213,8 +216,8 @@ impl Journal {
         self.ended.insert(entry.key(), ended);
     }
 
-    /// Records that a transaction was released or discarded. Its chunks stay until a stored
-    /// position lists it.
+    /// Records that a transaction was discarded as orphaned or too old. Its chunks stay until a
+    /// stored position lists it as released.
     pub fn released(&mut self, key: TransactionKey) {
         let Some(journaled) = self.open.remove(&key) else { return };
         let ended = Ended { end: End::Released, chunks: journaled.chunks, bounds: Vec::new() };
@@ -229,13 +232,14 @@ impl Journal {
         journaled.map_or_else(Vec::new, |journaled| self.tombstones_of(key, &journaled.chunks))
     }
 
-    /// Returns the ended transactions whose chunks wait for their end to be stored.
+    /// Returns the ended transactions whose chunks cannot be deleted until a stored position
+    /// reflects the end.
     pub fn ended(&self) -> impl Iterator<Item = (TransactionKey, End)> + '_ {
         self.ended.iter().map(|(key, ended)| (*key, ended.end))
     }
 
-    /// Returns the tombstones of the transactions whose end is now stored, and forgets those
-    /// transactions.
+    /// Returns tombstones for the chunks of transactions whose end is now covered by a stored
+    /// position, and forgets those transactions.
     pub fn tombstones(
         &mut self,
         mut is_stored: impl FnMut(TransactionKey, End) -> bool,
@@ -249,8 +253,9 @@ impl Journal {
         tombstones.collect()
     }
 
-    /// Returns the points from which a restart must read ended transactions that still have chunks.
-    /// They count as open work, although they have left the buffer.
+    /// Returns the points from which a restart must read ended transactions that still have journal
+    /// chunks. The position must not pass these points, although the transactions have left the
+    /// buffer.
     pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.ended.values().flat_map(|ended| ended.bounds.iter().copied())
     }

@@ -5,7 +5,7 @@ use super::record::{ChunkHead, ChunkKey, damaged};
 use crate::transaction::spill::frame::{Frame, TableDictionary};
 use crate::{OracleError, RedoPoint};
 
-/// A chunk's payload while its frames are being collected.
+/// The payload of a journal chunk while its frames (changes and undo rows) are being collected.
 #[derive(Debug, Default)]
 pub(crate) struct Payload {
     tables: TableDictionary,
@@ -16,7 +16,8 @@ pub(crate) struct Payload {
 }
 
 impl Payload {
-    /// Returns the start of the first frame and the end of the last one.
+    /// Returns the redo positions at which the chunk's first change or undo row starts and its last
+    /// one ends.
     pub(crate) const fn span(&self) -> Option<(RedoPoint, RedoPoint)> {
         self.span
     }
@@ -26,8 +27,9 @@ impl Payload {
         (self.events, self.undos)
     }
 
-    /// Adds a frame and returns true if it fits. All frames of a chunk belong to one thread, and
-    /// only a single frame may exceed `limit` bytes.
+    /// Adds a frame (a change or undo row) if it fits, and returns whether it did. All frames of a
+    /// chunk belong to one thread, and a chunk may exceed `limit` bytes only if it has a single
+    /// frame.
     pub(crate) fn push(&mut self, frame: &Frame, limit: usize) -> bool {
         let (length, at) = (self.frames.len(), begin(frame));
         let first = self.span.map_or(at, |(first, _)| first);
@@ -56,7 +58,7 @@ impl Payload {
     }
 }
 
-/// Reads the frames of a chunk.
+/// Decodes the changes and undo rows of a journal chunk.
 pub(crate) fn frames(
     key: &ChunkKey,
     head: &ChunkHead,
@@ -84,7 +86,7 @@ pub(crate) fn frames(
     Ok(frames)
 }
 
-/// Returns the start of a frame's redo.
+/// Returns the redo position at which a change or undo row starts.
 pub(crate) const fn begin(frame: &Frame) -> RedoPoint {
     match frame {
         Frame::Change(change) => change.at,
@@ -92,7 +94,8 @@ pub(crate) const fn begin(frame: &Frame) -> RedoPoint {
     }
 }
 
-/// Returns the end of a frame's redo, which includes the pieces of its large objects.
+/// Returns the redo position at which a change or undo row ends, including the pieces of its large
+/// objects.
 pub(crate) fn end(frame: &Frame) -> RedoPoint {
     match frame {
         Frame::Change(change) => change.last(),

@@ -24,7 +24,7 @@ pub struct JournalRecord {
     pub value: Option<Vec<u8>>,
 }
 
-/// Identifies a chunk.
+/// The key of a journal chunk, which is one record with a part of an open transaction.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ChunkKey {
     /// `cdc.topic.prefix` of the connector that wrote the chunk.
@@ -33,7 +33,7 @@ pub(crate) struct ChunkKey {
     pub(crate) transaction: TransactionKey,
     /// The chunk's number within the transaction, from 0.
     pub(crate) number: u32,
-    /// The journal generation of the run that wrote the chunk.
+    /// The number (generation) of the task run that wrote the chunk.
     pub(crate) generation: u64,
 }
 
@@ -79,12 +79,12 @@ impl ChunkKey {
     }
 }
 
-/// A chunk's metadata about its frames and its transaction.
+/// A journal chunk's metadata about its contents and its transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ChunkHead {
-    /// Start of the first frame.
+    /// Redo position at which the chunk's first change or undo row starts.
     pub(crate) first: RedoPoint,
-    /// End of the last frame.
+    /// Redo position at which the chunk's last change or undo row ends.
     pub(crate) last: RedoPoint,
     /// End of the previous chunk. `None` for the first chunk.
     pub(crate) after: Option<RedoPoint>,
@@ -99,7 +99,7 @@ pub(crate) struct ChunkHead {
 }
 
 impl ChunkHead {
-    /// Returns the redo thread that all frames of the chunk belong to.
+    /// Returns the redo thread that all rows of the chunk belong to.
     pub(crate) const fn thread(&self) -> RedoThread {
         self.first.thread
     }

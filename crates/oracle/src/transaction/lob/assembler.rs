@@ -34,9 +34,9 @@ pub struct LobSettings {
     pub max_bytes: u64,
 }
 
-/// Holds each transaction's open change while the pieces of its large objects arrive. An open
-/// change follows all changes already returned for its transaction, and a restart must read it from
-/// its first row.
+/// Assembles row changes from the redo rows that write their large objects. Each transaction has at
+/// most one open change, whose pieces are still arriving. An open change follows all changes
+/// already returned for its transaction, and a restart must read it from its first row.
 #[derive(Debug)]
 pub struct LobAssembler {
     keeping: ContentLimit,
@@ -47,7 +47,8 @@ pub struct LobAssembler {
 #[derive(Debug, Default)]
 struct Assembly {
     open: Option<OpenChange>,
-    /// The last locator, kept while only large object rows follow it.
+    /// The last row that selected a locator (a large object's handle). It is kept while only large
+    /// object rows follow it.
     locator: Option<Locator>,
 }
 
@@ -62,11 +63,11 @@ struct Locator {
 
 /// A large object row, completed with the information from its locator.
 struct Located {
-    /// The change to open if the row does not join the open one.
+    /// The change to start assembling if the row does not belong to the one in progress.
     change: Change,
     head: Option<LobHead>,
-    /// Whether the row must join the open change, because it has no fresh locator to start a new
-    /// one.
+    /// Whether the row must belong to the change being assembled. That is the case if an earlier
+    /// row already used its locator, so that it cannot start a new change.
     must_join: bool,
 }
 
@@ -115,8 +116,8 @@ impl LobAssembler {
         self.transactions.entry(key).or_default().lob(piece, keeping)
     }
 
-    /// Closes the open change if the row that ends a statement may belong to it. The change is then exactly
-    /// one statement, which one undo row removes.
+    /// Handles a row that ends a statement. Finishes and returns the change being assembled, if the
+    /// row may belong to it. The change is then exactly one statement, which one undo row removes.
     pub(crate) fn end(
         &mut self,
         key: TransactionKey,
@@ -127,8 +128,8 @@ impl LobAssembler {
         Some(self.transactions.remove(&key)?.open?.end(row_id))
     }
 
-    /// Returns the start of a transaction's open change, if that change may concern the given table
-    /// row.
+    /// Returns the redo position at which a transaction's unfinished change starts, if that change
+    /// may concern the given table row.
     pub(crate) fn began(
         &self,
         key: TransactionKey,
@@ -139,24 +140,26 @@ impl LobAssembler {
         open.may_be_of(table, row_id).then(|| open.at())
     }
 
-    /// Returns true if a transaction has a change or a locator that is open.
+    /// Returns true if a transaction has a change that is still being assembled, or a pending large
+    /// object locator.
     pub(crate) fn is_open(&self, key: TransactionKey) -> bool {
         self.transactions.contains_key(&key)
     }
 
-    /// Closes and returns a transaction's open change. Call it before any unrelated row of the
-    /// transaction, such as one of a table without large objects, an undo row or the COMMIT.
+    /// Finishes and returns the change that is being assembled for a transaction. Call it before
+    /// any unrelated row of the transaction, such as one of a table without large objects, an undo
+    /// row or the COMMIT.
     pub fn close(&mut self, key: TransactionKey) -> Option<Change> {
         self.transactions.remove(&key)?.open.map(OpenChange::close)
     }
 
-    /// Drops the open change of a transaction that was rolled back, released or discarded.
+    /// Drops the unfinished change of a transaction that was rolled back or discarded.
     pub fn forget(&mut self, key: TransactionKey) {
         self.transactions.remove(&key);
     }
 
-    /// Returns each transaction with an open change, and the start of that change. This is open
-    /// work, so no restart may begin after it.
+    /// Returns each transaction with a change that is still being assembled, and the redo position
+    /// at which that change starts. No restart may begin after such a position.
     pub fn open(&self) -> impl Iterator<Item = (TransactionKey, RedoPoint)> + '_ {
         let begin = |(key, assembly): (&TransactionKey, &Assembly)| Some((*key, assembly.begin()?));
         self.transactions.iter().filter_map(begin)
@@ -209,8 +212,8 @@ impl Assembly {
         closed.map(OpenChange::close).into_iter().collect()
     }
 
-    /// Fills in a row's missing information from the preceding locator. A change that the row opens
-    /// begins at that locator.
+    /// Fills in a large object row's missing information from the preceding locator row. If the row
+    /// starts a new change, that change begins at the locator row.
     fn located(&mut self, change: Change, head: Option<LobHead>, edit: &LobEdit) -> Located {
         let locator = self.locator.as_mut();
         let is_fresh = locator.as_ref().is_some_and(|locator| locator.is_fresh);
@@ -236,8 +239,8 @@ impl Assembly {
         }
     }
 
-    /// Gives a trim or erase row the open change's ROWID, because such rows always have the
-    /// placeholder.
+    /// Gives a trim or erase row the ROWID of the change being assembled, because LogMiner always
+    /// reports a placeholder ROWID for such rows.
     fn joined(&self, mut change: Change, edit: &LobEdit) -> Change {
         if let (LobEdit::Trim { .. } | LobEdit::Erase { .. }, Some(open)) = (edit, &self.open) {
             change.row_id = row_id(change.row_id, open.row_id());
@@ -258,7 +261,8 @@ impl Assembly {
         closed.into_iter().chain([change]).collect()
     }
 
-    /// Returns the start of the open change, or else of the pending locator.
+    /// Returns the redo position at which the unfinished change starts, or else that of the pending
+    /// locator row.
     fn begin(&self) -> Option<RedoPoint> {
         let locator = self.locator.as_ref().map(|locator| locator.change.at);
         self.open.as_ref().map(OpenChange::at).or(locator.filter(|at| at.address.is_some()))
@@ -266,7 +270,8 @@ impl Assembly {
 }
 
 impl Locator {
-    /// Returns the start of a change whose first row is at `at` and follows this locator.
+    /// Returns the redo position at which a change starts: that of this locator row if it is still
+    /// unused and has an address, and otherwise `at`, the change's first row.
     fn begin(&self, is_fresh: bool, at: RedoPoint) -> RedoPoint {
         if is_fresh && self.change.at.address.is_some() { self.change.at } else { at }
     }

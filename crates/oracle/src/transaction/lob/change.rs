@@ -18,7 +18,8 @@ pub(crate) enum ContentLimit {
     UpTo(u64),
 }
 
-/// A row change that is collecting its large objects, or a change to a row's large objects only.
+/// A change that is still being assembled: either a row change that is collecting the pieces of its
+/// large objects, or a change to a row's large objects only.
 #[derive(Debug)]
 pub(crate) struct OpenChange {
     change: Change,
@@ -28,7 +29,7 @@ pub(crate) struct OpenChange {
     /// Large objects that the statement sets.
     set: Vec<LobAssignment>,
     written: Vec<WrittenLob>,
-    /// The column whose value was begun and has not ended.
+    /// The XML or extended string column whose value has begun but not ended.
     begun: Option<LobTarget>,
     keeping: ContentLimit,
 }
@@ -72,7 +73,7 @@ impl OpenChange {
         *self.change.table == *table && (is_placeholder(self.row_id()) || self.row_id() == row_id)
     }
 
-    /// Returns the column whose value was begun and has not ended.
+    /// Returns the XML or extended string column whose value has begun but not ended.
     pub(crate) const fn begun(&self) -> Option<&LobTarget> {
         self.begun.as_ref()
     }
@@ -100,7 +101,8 @@ impl OpenChange {
         self.written.iter().any(|lob| lob.column == column && lob.has_writes)
     }
 
-    /// Returns true if an image matches this row, either after or before the change.
+    /// Returns true if the given column values match this change's table row, either after or
+    /// before the change.
     fn is_same_row(&self, row: &RowImage) -> bool {
         row.all(|column, value| self.value(column).is_some_and(|own| own.is_same(value)))
             || row
@@ -167,8 +169,9 @@ impl OpenChange {
             && (target.kind == LobKind::String || self.keeping != ContentLimit::Nothing)
     }
 
-    /// Returns true if an UPDATE is the last row of this change's statement. That row has the ROWID, and
-    /// sets only large objects that are stored in the row (Debezium dbz#1960).
+    /// Returns true if an UPDATE is the last redo row of this change's statement. Such an UPDATE
+    /// carries the real ROWID, and sets only large objects that are stored inline in the table row
+    /// (Debezium dbz#1960).
     pub(crate) fn is_completed_by(&self, update: &RowPiece) -> bool {
         let is_unwritten = |set: &LobAssignment| !self.has_writes(&set.target.column);
         let is_locator = |set: &LobAssignment| {

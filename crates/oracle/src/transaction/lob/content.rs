@@ -151,7 +151,7 @@ impl LobContent {
         known.unwrap_or(LobValue::Unavailable)
     }
 
-    /// Discards the content if an edit would pad or erase more than `limit` units.
+    /// Discards the content if an edit would pad or erase more than `limit` characters or bytes.
     fn with_room(self, edit: &LobEdit, limit: u64) -> Self {
         let filled = match &self {
             Self::Text(ranges) => filled(ranges, edit),
@@ -175,7 +175,7 @@ impl LobContent {
     }
 }
 
-/// Returns the number of units that an edit pads or erases.
+/// Returns the number of characters or bytes that an edit pads or erases.
 fn filled<R: Run>(ranges: &KnownRanges<R>, edit: &LobEdit) -> u64 {
     match edit {
         LobEdit::Write { offset, .. } => ranges.padding(offset.saturating_sub(1)),

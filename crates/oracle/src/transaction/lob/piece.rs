@@ -50,8 +50,8 @@ pub struct LobAssignment {
     pub value: LobLiteral,
 }
 
-/// An INSERT or UPDATE of a table with large objects. Undo rows are not pieces; they close the open
-/// change instead.
+/// An INSERT or UPDATE of a table with large objects, as input for assembling a change. Undo rows
+/// are not passed this way; they finish the change being assembled instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowPiece {
     /// The change made from this row.
@@ -76,8 +76,8 @@ pub struct LobHead {
 /// A `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE` or locator row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobPiece {
-    /// The change to open if this row joins no other: an UPDATE with the block as its SQL and the
-    /// ROWID that LogMiner reported.
+    /// The change to start if this row belongs to no other: an UPDATE with the PL/SQL block as its
+    /// SQL and the ROWID that LogMiner reported.
     pub change: Change,
     /// The object that the block writes. `None` for a bare call, which uses the preceding locator,
     /// and for a locator row without SQL.
@@ -93,32 +93,33 @@ pub enum LobEdit {
     Locator,
     /// `DBMS_LOB.WRITE`.
     Write {
-        /// First unit that is written.
+        /// Offset of the first character or byte that is written.
         offset: u64,
-        /// Number of units that the call declares.
+        /// Number of characters or bytes that the call declares.
         amount: u64,
         /// The data to write.
         data: LobData,
     },
     /// `DBMS_LOB.TRIM`.
     Trim {
-        /// The new length in units.
+        /// The new length in characters or bytes.
         length: u64,
     },
     /// `DBMS_LOB.ERASE`.
     Erase {
-        /// First unit that is erased.
+        /// Offset of the first character or byte that is erased.
         offset: u64,
-        /// Number of units that are erased.
+        /// Number of characters or bytes that are erased.
         amount: u64,
     },
     /// Starts a new XML document or extended string.
     Begin,
-    /// Adds UTF-8 bytes to the value that was begun. `None` sets the value to NULL.
+    /// Appends UTF-8 bytes to the XML document or extended string in progress. `None` sets the
+    /// value to NULL.
     Append(Option<Vec<u8>>),
-    /// Completes the value that was begun.
+    /// Completes the XML document or extended string in progress.
     End,
-    /// A rollback row. The content that it leaves is unknown.
+    /// A rollback row, after which the object's content is unknown.
     Undo,
     /// A row that cannot be decoded. Holds the reason, without values.
     NotUnderstood(String),

@@ -2,12 +2,12 @@
 
 use super::run::Run;
 
-/// The known ranges of a large object.
+/// The parts of a large object's content that are known from the redo.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownRanges<R> {
     /// The start and content of each known range, sorted by start. Ranges never touch.
     runs: Vec<(u64, R)>,
-    /// Length in units, once it is known.
+    /// The object's length in characters or bytes, once it is known.
     length: Option<u64>,
 }
 
@@ -29,7 +29,8 @@ impl<R: Run> KnownRanges<R> {
         self.runs.iter().map(|(_, run)| run.bytes()).sum()
     }
 
-    /// Returns the number of units between the known end and `offset`, which a write there pads.
+    /// Returns the number of characters or bytes that a write at `offset` pads after the object's
+    /// end. Returns 0 if the length is unknown.
     pub(crate) fn padding(&self, offset: u64) -> u64 {
         self.length.map_or(0, |length| offset.saturating_sub(length))
     }
@@ -60,12 +61,12 @@ impl<R: Run> KnownRanges<R> {
         self.put(offset, R::filler(self.erased(offset, units)));
     }
 
-    /// Returns the number of units that an erase blanks.
+    /// Returns the number of characters or bytes that an erase blanks.
     pub(crate) fn erased(&self, offset: u64, units: u64) -> u64 {
         self.length.map_or(units, |length| units.min(length.saturating_sub(offset)))
     }
 
-    /// Returns the value if its length and every unit are known.
+    /// Returns the value if its length and all of its content are known.
     pub(crate) fn value(&self) -> Option<R> {
         match (self.length?, self.runs.as_slice()) {
             (0, _) => Some(R::filler(0)),
@@ -119,7 +120,7 @@ fn join<R: Run>(touched: Vec<(u64, R)>, start: u64, content: R) -> (u64, R) {
     joined
 }
 
-/// Returns the part after `end` of a run that begins at `at`.
+/// Returns the part after offset `end` of content that begins at offset `at`.
 fn after<R: Run>(mut run: R, at: u64, end: u64) -> R {
     run.split_off(end.saturating_sub(at))
 }

@@ -1,11 +1,12 @@
 //! Contiguous parts of large objects, measured in the units that `DBMS_LOB` uses.
 
-/// A part of a large object: a CLOB is counted in code points, a BLOB in bytes.
+/// A contiguous part of a large object. Its length is measured in units: code points for a CLOB,
+/// and bytes for a BLOB.
 pub(crate) trait Run: Clone {
     /// Returns `units` units of the padding that `DBMS_LOB` uses: spaces or zero bytes.
     fn filler(units: u64) -> Self;
 
-    /// Returns the length in units.
+    /// Returns the length in code points for a CLOB, or in bytes for a BLOB.
     fn units(&self) -> u64;
 
     /// Returns the memory used by the content, in bytes.
@@ -119,7 +120,7 @@ impl Run for Blank {
     }
 }
 
-/// Converts a length in units to `usize`. Content that is in memory always fits.
+/// Converts a length to `usize`. The length of content that is in memory always fits.
 fn size(units: u64) -> usize {
     usize::try_from(units).unwrap_or(usize::MAX)
 }

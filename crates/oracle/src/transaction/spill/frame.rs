@@ -41,7 +41,7 @@ pub enum FrameError {
     Content,
 }
 
-/// Maps tables to the numbers by which frames refer to them.
+/// Maps tables to the numbers by which encoded changes and undo rows refer to them.
 #[derive(Clone, Debug, Default)]
 pub struct TableDictionary {
     names: Vec<Arc<TableName>>,
@@ -211,8 +211,8 @@ fn put_frame(out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     header[8..].copy_from_slice(&crc_fast::crc32_iscsi(payload).to_le_bytes());
 }
 
-/// The leading fields of a frame, which identify its change. Undos are resolved from these without
-/// decoding the rest.
+/// The leading fields of an encoded change or undo row, which identify the change. Undo rows are
+/// matched by these fields without decoding the rest.
 pub(crate) struct Head<'a> {
     pub(crate) is_undo: bool,
     pub(crate) verb: Verb,

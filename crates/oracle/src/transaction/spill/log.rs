@@ -16,7 +16,7 @@ const WRITE_BYTES: usize = if cfg!(test) { 300 } else { 64 << 10 };
 /// Approximate size in bytes of the blocks in which the log is read backwards.
 const BLOCK_BYTES: u64 = if cfg!(test) { 400 } else { 64 << 10 };
 
-/// Size in bytes from which the buffer grows by doubling.
+/// Buffer size in bytes from which the buffer grows twofold instead of fourfold.
 const MANY_BYTES: usize = if cfg!(test) { 100 } else { 8 << 10 };
 
 /// Approximate size of a change without its SQL, in bytes.
@@ -25,8 +25,8 @@ const HEAD_BYTES: usize = 100;
 /// Approximate memory per table in a dictionary, in bytes.
 const TABLE_BYTES: usize = 48;
 
-/// An ordered log of frames. A frame's offset is the total size of all earlier frames, and does not
-/// change when frames move to the file.
+/// A transaction's changes and undo rows, encoded in order as frames. A frame's offset is the total
+/// size of all earlier frames, and does not change when frames move to the spill file.
 #[derive(Debug, Default)]
 pub(crate) struct FrameLog {
     file: Option<SpillFile>,
@@ -35,7 +35,8 @@ pub(crate) struct FrameLog {
     changes: u64,
     undos: u64,
     longest: u64,
-    /// Starts of the blocks after the first, which starts at 0.
+    /// The start of each block in which the log is read backwards, except the first block, which
+    /// starts at 0.
     blocks: Vec<BlockStart>,
 }
 

@@ -125,7 +125,7 @@ enum ModelUndoState {
 struct Model {
     changes: Vec<(Change, ModelUndoState)>,
     unmatched: u64,
-    /// ROWID of the newest change, if the last event downgraded it.
+    /// ROWID of the newest change, if the last event undid it only partly (downgraded it).
     downgraded: Option<Box<str>>,
     /// The frames since the last journal flush. `all` holds every frame.
     frames: Vec<Frame>,
@@ -182,7 +182,7 @@ impl Model {
         placeholder.or_else(|| self.newest(|change| change.row_id == undo.row_id))
     }
 
-    /// Removes the downgraded changes whose row's insert was undone.
+    /// Removes the partly undone (downgraded) changes whose row's insert was undone.
     fn settle(&mut self) {
         for row in (0..5).map(row_id) {
             let (mut history, mut number) = (Vec::new(), 0);
@@ -225,8 +225,8 @@ impl Model {
     }
 }
 
-/// Removes from a row's history what an undo reverses, and returns the indexes of the downgraded
-/// changes among it.
+/// Removes the operations that an undo reverses from a row's history, and returns the indexes of
+/// the partly undone (downgraded) changes among them.
 fn undone(history: &mut Vec<(Verb, usize)>, undo: Verb) -> Vec<usize> {
     let last_of = |verb| history.iter().rposition(|(other, _)| *other == verb);
     let cut = match undo {

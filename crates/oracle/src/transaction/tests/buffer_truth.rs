@@ -55,8 +55,8 @@ struct Done {
 #[derive(Clone, Copy, PartialEq)]
 struct Row {
     id: u8,
-    /// Whether the row has large objects. Such rows are written only by calls, because after a
-    /// partial undo an earlier UPDATE cannot be distinguished from a call.
+    /// Whether the row has large objects. Such rows are written only by `DBMS_LOB` calls, because
+    /// after a partial undo an earlier UPDATE cannot be distinguished from a call.
     has_lobs: bool,
 }
 
@@ -125,8 +125,8 @@ impl Session {
         }
     }
 
-    /// Adds calls on a row. The newest change's row is avoided, because consecutive calls on one
-    /// row form a single change.
+    /// Adds `DBMS_LOB` calls on a row. The row of the newest change is avoided, because consecutive
+    /// calls on one row form a single change.
     fn calls(&mut self, row: prop::sample::Index, count: u8) {
         let newest = self.done.last().map(|done| done.row);
         let Some(row) = self.chosen(row, |row| row.has_lobs && newest != Some(row)) else { return };

@@ -464,7 +464,8 @@ fn a_damaged_payload_is_found() {
     assert!(check(&payload).contains("ends in the middle"));
 }
 
-/// An array DELETE: a chunk ends between its rows, and the next one is mined again.
+/// Checks that only the restored rows of an array DELETE are skipped, when a journal chunk ends
+/// between its rows and the next chunk is mined again.
 #[test]
 fn only_restored_rows_at_a_shared_address_are_skipped() {
     let mut held = Held::new(150);

@@ -21,7 +21,8 @@ pub(crate) const OTHER: &str = "AAAR9zAAHAAAACrAAC";
 pub(crate) enum Row {
     Piece(RowPiece),
     Lob(LobPiece),
-    /// A row that closes the open change: an undo row, a row of another table, or the COMMIT.
+    /// A row that finishes the change being assembled: an undo row, a row of another table, or the
+    /// COMMIT.
     Else,
 }
 

@@ -109,8 +109,8 @@ fn partly_acknowledged_transaction_whose_commit_has_no_address() {
     });
 }
 
-/// The rows of an array DELETE share a redo address. When a journal chunk ended between them, the
-/// later rows were mistaken for restored ones and lost.
+/// Checks that no row of an array DELETE is lost. Its rows share a redo address, and when a journal
+/// chunk ended between them, the later rows used to be mistaken for restored ones.
 #[test]
 fn rows_sharing_an_address_across_journal_chunks_are_kept() {
     use Quirk::*;
@@ -134,8 +134,9 @@ fn rows_sharing_an_address_across_journal_chunks_are_kept() {
     });
 }
 
-/// A ROLLBACK row of the slot's earlier transaction has no sequence or address, so every step of
-/// its log reads it again. It used to close the current transaction's pending LOB change.
+/// Checks that the ROLLBACK row of an earlier transaction in the same undo slot does not close the
+/// current transaction's pending LOB change. That row has no sequence or address, so every mining
+/// step of its log reads it again.
 #[test]
 fn earlier_rollback_in_the_same_slot_closes_no_lob_change() {
     use Quirk::*;
@@ -167,8 +168,9 @@ fn earlier_rollback_in_the_same_slot_closes_no_lob_change() {
     });
 }
 
-/// The row that ends a rollback to a savepoint has no sequence or address, so every step of its log
-/// reads it again. It used to close a LOB change that its transaction had begun later.
+/// Checks that the row that ends a rollback to a savepoint does not close a LOB change that its
+/// transaction began later. That row has no sequence or address, so every mining step of its log
+/// reads it again.
 #[test]
 fn reread_savepoint_rollback_closes_no_later_lob_change() {
     use Quirk::*;
@@ -195,9 +197,9 @@ fn reread_savepoint_rollback_closes_no_later_lob_change() {
     });
 }
 
-/// A row of a dropped object ended a mining step under the online dictionary, but was not selected
-/// when the step was repeated with a redo dictionary. A later row that arrived late then advanced
-/// the thread's greatest applied redo address past that row.
+/// Checks that a row of a dropped object ends a mining step under both the online dictionary and a
+/// redo dictionary. The repeated step used to omit that row, so a following row that reached the
+/// log late moved the cursor past it.
 #[test]
 fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     use Quirk::*;
@@ -237,8 +239,8 @@ fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
-/// A restart from a position without a redo address used an unacknowledged chunk. That dropped the
-/// rows of an earlier transaction with the same id.
+/// Checks that a restart from a position without a redo address ignores an unacknowledged journal
+/// chunk. Using the chunk dropped the rows of an earlier transaction with the same ID.
 #[test]
 fn chunks_after_a_position_without_an_address_are_mined_again() {
     use Quirk::*;

@@ -59,8 +59,9 @@ pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
     has_definitions && (is_unknown || is_unseen_column && skipped_its_ddl(failure, run))
 }
 
-/// Returns true if a forward move passed over the DDL that added the column which the error names. When a later
-/// DDL follows, neither the stored layout nor the dictionary describes the rows in between.
+/// Returns true if an operator's forward move skipped the DDL that added the column named in the
+/// error. When a later DDL follows, neither the stored table definition nor the dictionary
+/// describes the rows in between.
 fn skipped_its_ddl(failure: &OracleError, run: &Run) -> bool {
     let skip = run.edited.as_ref().filter(|edited| edited.intent == Intent::SkipForward);
     let (Some(skip), Some(column)) = (skip, failure.what.split('"').nth(1)) else { return false };

@@ -15,8 +15,8 @@ use crate::replay::checker::{self, value};
 use crate::replay::runs::{Delivery, Long, Lost, Plan, Reads, Run, Stop};
 use crate::replay::watch::{Watch, sparing};
 
-/// Checks 40 histories with these quirks. Each has three stops, at which only part of the records
-/// is acknowledged.
+/// Checks 40 simulated histories with these database quirks. Each history stops the engine three
+/// times, with only part of the records acknowledged.
 fn hold(quirks: &[Quirk], delivery: Delivery) {
     for seed in 1..=40 {
         let plan = Plan {
@@ -58,7 +58,8 @@ fn a_ddl_among_changes_loses_no_row() {
     hold(&[Quirk::Ddl, Quirk::Partitions], Delivery::AtLeastOnce);
 }
 
-/// dbz-2184: a row that is inserted and then updated in its transaction, with large objects.
+/// dbz-2184: checks the delivery of a row with large objects that is inserted and then updated in
+/// one transaction.
 #[test]
 fn an_update_of_a_new_row_with_large_objects_is_delivered() {
     hold(&[Quirk::LobPieces], Delivery::ExactlyOnce);
@@ -103,8 +104,8 @@ fn position_advances_without_captured_changes() {
     assert!(records.iter().all(|record| record.hw.is_none()));
 }
 
-/// The database no longer lists the transaction, but its session is alive, so its end may still
-/// arrive.
+/// Checks that a transaction is not an orphan while its session is alive, even if the database no
+/// longer lists it, because its end may still arrive.
 #[test]
 fn transaction_with_a_live_session_is_not_an_orphan() {
     let released = |is_alive: bool| {
@@ -138,7 +139,7 @@ fn column_exclusions_apply_to_added_columns() {
     assert_eq!(shown(&[r".*\.ADDED_\d+".to_owned()]), 0);
 }
 
-/// A TRUNCATE removes all rows of a table, and appears in the trail at the point where it ran.
+/// Checks that a TRUNCATE appears as a record in the change topic, at the point where it ran.
 #[test]
 fn a_truncate_is_a_record_of_the_trail() {
     let (mut told, mut done) = (0, 0);

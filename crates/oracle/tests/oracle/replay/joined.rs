@@ -46,8 +46,8 @@ fn has_ddl(plan: &Plan) -> bool {
     [Quirk::Ddl, Quirk::Partitions].iter().any(|quirk| plan.settings.quirks.contains(quirk))
 }
 
-/// Checks that no snapshot row is read twice, and that each follows the commits that it includes
-/// and precedes all others.
+/// Checks that no snapshot row is read twice, and that each snapshot row is delivered after the
+/// commits up to its SCN and before all later commits.
 fn stands_where_it_is_true(records: &[&SourceRecord]) -> Result<(), String> {
     let (mut committed, mut read_at, mut read) = (0, 0, HashSet::<(TableName, _, _)>::new());
     for record in records {

@@ -41,8 +41,8 @@ fn database() -> Script {
     script
 }
 
-/// Reads all redo by running the engine a fixed number of turns. A script's SCN advances with every
-/// query, so the engine never becomes idle.
+/// Reads all redo by running a fixed number of iterations of the engine's loop. A scripted
+/// database's SCN advances with every query, so the engine never becomes idle.
 fn read(watch: &mut Watch) -> Result<(), Code> {
     (0..8).try_for_each(|_| match watch.engine.turn() {
         Err(Stopped::Failed(error)) => Err(error.code),

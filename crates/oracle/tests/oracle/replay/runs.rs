@@ -81,7 +81,7 @@ pub(crate) struct Plan {
     /// Scale of the workload. A quarter of this many actions run before the first start, and about
     /// twice this many in total.
     pub(crate) actions: u64,
-    /// Number of database actions between two turns of the engine.
+    /// Number of database actions between two iterations of the engine's loop.
     pub(crate) pace: u64,
     pub(crate) stops: Vec<Stop>,
     pub(crate) delivery: Delivery,
@@ -102,15 +102,16 @@ const TRANSIENT_CODES: [Code; 3] =
 /// Maximum number of starts, including restarts after transient errors.
 const MORE_STARTS: usize = 60;
 
-/// Number of idle turns after which the run is complete. An engine that keeps retrying a step has
-/// failed by then.
+/// Number of idle iterations of the engine's loop after which the run is complete. An engine that
+/// keeps retrying a mining step has failed by then.
 const QUIET: u32 = 30;
 
-/// Number of turns after the last database action in which faults still occur. Endless faults would
-/// prevent the run from finishing.
+/// Number of iterations of the engine's loop after the last database action in which faults still
+/// occur. Endless faults would prevent the run from finishing.
 const DISTURBED: u32 = 12;
 
-/// Number of turns after the last database action at which the engine is assumed to loop.
+/// Number of iterations of the engine's loop after the last database action at which the engine is
+/// assumed to be stuck.
 const MOST_TURNS: u32 = 5_000;
 
 /// The result of running a plan.
@@ -143,7 +144,7 @@ pub(crate) struct Restart {
     pub(crate) begins: usize,
 }
 
-/// An outlet that accepts records until the planned stop.
+/// A record output that accepts the engine's records until the planned stop.
 #[derive(Clone)]
 struct LimitedCollector {
     log: Arc<Mutex<Vec<SourceRecord>>>,
@@ -368,8 +369,8 @@ impl Run {
         Ok(engine.progress().journaled_transactions)
     }
 
-    /// Returns true if the workload may end here. A table cannot be read as of the SCN before a DDL
-    /// on it.
+    /// Returns true if the workload may end here. A run that reads tables must not end at the SCN
+    /// of a DDL statement, because a table cannot be read as of the SCN before a DDL on it.
     fn is_readable(&self, plan: &Plan) -> bool {
         let is_now = |ddl: &DdlStatement| ddl.at.scn == self.simulation.scn();
         self.simulation.is_readable()

@@ -29,7 +29,7 @@ pub(crate) const UNAVAILABLE: &str = "__cdc_unavailable_value";
 /// The placeholder for an unavailable binary LOB value, in base64.
 pub(crate) const UNAVAILABLE_BYTES: &str = "X19jZGNfdW5hdmFpbGFibGVfdmFsdWU=";
 
-/// Returns settings that capture the simulation's tables into a trail.
+/// Returns settings that capture the simulation's tables into a single topic.
 pub(crate) fn engine(spill_dir: &Path, threads: u32, long: Long) -> EngineSettings {
     EngineSettings {
         mining: MiningSettings {

@@ -114,7 +114,7 @@ fn code(stopped: Stopped) -> Code {
     }
 }
 
-/// An outlet that collects all records and never reports a stored offset.
+/// A record output that collects all of the engine's records and never reports a stored offset.
 #[derive(Clone, Default)]
 pub(crate) struct RecordCollector(Arc<Mutex<Vec<SourceRecord>>>);
 

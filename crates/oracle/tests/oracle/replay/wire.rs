@@ -19,8 +19,8 @@ const FAULTS: [Fault; 4] = [Fault::Cut, Fault::CutInside, Fault::Corrupt, Fault:
 
 const PROFILES: [Profile; 2] = [Profile::V19, Profile::V23];
 
-/// Lower bound on the responses that belong to idle turns at the end of a run: three per turn, for
-/// most of the idle turns.
+/// Lower bound on the number of server responses while the engine is idle at the end of a run:
+/// three per iteration of its loop, for most of the idle iterations.
 const IDLE_ANSWERS: u64 = 3 * 28;
 
 /// The protocol server's settings for one case.
