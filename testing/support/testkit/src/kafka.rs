@@ -31,9 +31,7 @@ impl KafkaNode {
 
     /// Returns the node that all tests of this program share. They must use distinct topics and groups.
     pub fn shared() -> &'static Self {
-        // On a busy machine the default of 9 s fences the node, which raises its leader epochs.
-        const LONG_SESSION: &str = "broker.session.timeout.ms=600000";
-        static NODE: LazyLock<KafkaNode> = LazyLock::new(|| KafkaNode::start(&[LONG_SESSION]));
+        static NODE: LazyLock<KafkaNode> = LazyLock::new(|| KafkaNode::start(&[]));
         &NODE
     }
 

@@ -26,7 +26,9 @@ pub(crate) const NODE: i32 = 1;
 
 /// Settings of the Kafka node. Retention and compaction run frequently, because some ListOffsets
 /// tests wait for them.
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
+    // On a busy machine the default of 9 s fences the node, which raises its leader epochs.
+    "broker.session.timeout.ms=600000",
     "auto.create.topics.enable=false",
     "log.retention.check.interval.ms=500",
     "log.initial.task.delay.ms=100",
