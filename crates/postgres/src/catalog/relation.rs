@@ -146,6 +146,11 @@ impl Catalog {
         let Some(row) = self.rows(doing, &sql, &[&relation.oid]).await?.pop() else {
             return Ok(facts);
         };
+        // A rule may name the table as it is now, while the change has an earlier name.
+        let present = TableName::new(row.get::<_, String>(4), row.get::<_, String>(5));
+        if present.schema != relation.schema || present.table != relation.table {
+            table.lineage.related.insert(present);
+        }
         Ok(RelationFacts {
             exists: true,
             is_partitioned: row.get(0),
@@ -185,7 +190,8 @@ const TYPE_NAMES: &str = "
 
 const RELATION: &str = "
     SELECT c.relkind = 'p', own.changed_by, born.xmin::text::oid,
-           (SELECT xmin::text::oid FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition LIMIT 1)
+           (SELECT xmin::text::oid FROM pg_inherits WHERE inhrelid = c.oid AND c.relispartition LIMIT 1),
+           (SELECT nspname::text FROM pg_namespace WHERE oid = c.relnamespace), c.relname::text
     FROM pg_class c JOIN pg_attribute born ON born.attrelid = c.oid AND born.attnum = -1
     CROSS JOIN LATERAL (
         SELECT CASE WHEN NOT bool_or({is original})

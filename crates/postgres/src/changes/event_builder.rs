@@ -126,7 +126,7 @@ pub(crate) struct EventBuilder {
     /// The relation of the last Relation message, until a change follows.
     described: Option<u32>,
     domains: HashMap<u32, &'static str>,
-    /// The enum labels that were passed to the tracker, by the OIDs of the table and the enum.
+    /// The enum labels that were passed to the tracker since the last check, by the OIDs of the table and the enum.
     pub(super) labels: HashMap<(u32, u32), HashSet<String>>,
     open: Option<Open>,
     /// The newest record, held back until it is known whether it ends its transaction.

@@ -283,10 +283,13 @@ impl Stream {
         }
         self.survey = self.survey.take().or_else(|| watch.survey());
         if let Some(survey) = self.survey.take_if(|survey| survey.barrier <= passed) {
-            self.apply_survey(&survey, passed, items)?;
+            let is_complete = self.apply_survey(&survey, passed, items)?;
             if matches!(self.barrier, Some(Barrier::Surveying(wanted)) if wanted <= survey.barriers)
             {
-                match survey.has_unpublished || self.engine.delivery.tracker.has_doubts() {
+                match !is_complete
+                    || survey.has_unpublished
+                    || self.engine.delivery.tracker.has_doubts()
+                {
                     true => watch.hurry(),
                     false => self.barrier = Some(Barrier::Reading),
                 }
@@ -355,12 +358,14 @@ impl Stream {
         self.engine.delivery.tracker.jobs.stale_tables()
     }
 
+    /// Compares the tables with a survey, and writes the changes. Returns false if a table's
+    /// description had to wait for the next survey.
     fn apply_survey(
         &mut self,
         survey: &Survey,
         passed: Lsn,
         items: &mut Vec<SourceItem>,
-    ) -> Result<(), ConnectorError> {
+    ) -> Result<bool, ConnectorError> {
         let delivery = &mut self.engine.delivery;
         let before: Vec<u32> = delivery.tracker.tables().map(|(oid, _)| oid).collect();
         let families = delivery.tracker.families().clone();
@@ -376,7 +381,6 @@ impl Stream {
         let omissions = std::mem::take(&mut comparison.omissions);
         for (name, notice) in delivery.tracker.apply(survey, comparison) {
             self.incremental.reset(&name);
-            self.engine.labels.clear();
             delivery.note(notice);
         }
         let read: HashSet<_> =
@@ -402,8 +406,9 @@ impl Stream {
             self.engine.forget_attributions();
         }
         revised.into_iter().for_each(|oid| self.engine.forget_version(oid));
+        self.engine.labels.clear();
         self.is_surveyed = true;
-        Ok(())
+        Ok(!revision.is_incomplete)
     }
 
     /// Adds the remedy to a conversion error. The server converts values before it sends them, so

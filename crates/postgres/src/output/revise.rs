@@ -39,6 +39,8 @@ pub(crate) struct Revision<'a> {
     versions: Vec<(u32, Resolved)>,
     /// Whether consumers have rows that a change can leave wrong.
     has_consumers: bool,
+    /// Whether a table was left for the next check, because its description is newer than the inventory.
+    pub(crate) is_incomplete: bool,
 }
 
 impl<'a> Revision<'a> {
@@ -46,7 +48,14 @@ impl<'a> Revision<'a> {
     pub(crate) fn new(inventory: &'a Inventory, at: Lsn, has_consumers: bool) -> Self {
         let stamp = Stamp::new(at, now_us(), SnapshotMark::True);
         let position = stamp.just_before();
-        Self { inventory, stamp, position, versions: Vec::new(), has_consumers }
+        Self {
+            inventory,
+            stamp,
+            position,
+            versions: Vec::new(),
+            has_consumers,
+            is_incomplete: false,
+        }
     }
 
     /// Returns the OIDs of the tables that have a new description.
@@ -69,6 +78,7 @@ impl Delivery {
             let root = table.filter(|table| self.has_columns(inventory, table));
             let mut tree = [oid].into_iter().chain(root.map(|table| inventory.root(table).oid));
             if tree.any(|oid| self.described.is_after(oid, &inventory.visibility)) {
+                revision.is_incomplete = true;
                 continue;
             }
             let parent =

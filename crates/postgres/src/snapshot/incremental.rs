@@ -429,6 +429,11 @@ impl Incremental {
             return Ok(complete(active, turn));
         };
         let table = delivery.output.bare_table(&description)?;
+        let id = description.identity.id.as_deref().filter(|_| job.cursor.scope == Scope::Empty);
+        let holder = id.and_then(|id| delivery.output.shared.history.by_id(id));
+        if let Some(holder) = holder.filter(|holder| holder.table == description.table) {
+            delivery.tracker.note_emptied(&holder);
+        }
         if !job.cursor.is_read {
             delivery.clean_up(
                 &table,

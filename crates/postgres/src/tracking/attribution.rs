@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use highwater_connector::TableDescription;
+
 use super::Tracker;
 use super::state::{Doubt, TableState, UsedLabel};
 use crate::error::code;
@@ -258,6 +260,16 @@ impl Tracker {
         let earlier = state.doubt.take().and_then(|doubt| doubt.commit);
         state.doubt = Some(Doubt { commit: commit.or(earlier), cause });
         self.set_table(oid, Some(state));
+    }
+
+    /// Notes that consumers have emptied a name. If the stream has meanwhile delivered another table
+    /// under it, that table must be read again.
+    pub(crate) fn note_emptied(&mut self, newest: &TableDescription) {
+        let oid = self.header.id_prefix.oid(newest.identity.id.as_deref());
+        let is_delivered = |oid: &u32| self.tables.get(oid).is_some_and(|it| !it.is_under_root());
+        if let Some(oid) = oid.filter(is_delivered) {
+            self.note_doubt(oid, None, "took the name of a removed table".to_owned());
+        }
     }
 
     /// Returns true if a table has a doubt that no comparison has reported yet.

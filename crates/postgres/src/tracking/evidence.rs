@@ -206,11 +206,16 @@ impl Evidence<'_> {
         let now = &self.relation.columns;
         let same = before.iter().zip(now).take_while(|(old, new)| old.name == new.name).count();
         let changed: Vec<String> = before[same..].iter().filter_map(|it| it.id.clone()).collect();
+        // Drops move a hidden column to the left, and a rename can give it the name of a dropped one.
+        let hidden = self.previous.iter().flat_map(|previous| &previous.identity.hidden);
+        let last_moved = hidden.filter_map(|it| it.position).filter(|at| *at >= same).max();
         let column = |(index, name): (usize, &String)| {
+            let may_be_hidden = last_moved.is_some_and(|last| index <= last) && !self.is_key(name);
             let earlier = match before.len() == now.len() {
                 true => before.get(index),
                 false => before.iter().find(|old| old.name == *name),
             };
+            let earlier = earlier.filter(|_| !may_be_hidden);
             let id = match (earlier.and_then(|old| old.id.clone()), i16::try_from(index + 1)) {
                 (Some(id), _) => id,
                 (None, Ok(number)) if before.is_empty() && !self.has_column_rules => {
@@ -218,7 +223,7 @@ impl Evidence<'_> {
                 }
                 (None, _) => unproven_id(self.root, name, self.at),
             };
-            let is_certain = index < same || self.is_key(name);
+            let is_certain = index < same && !may_be_hidden || self.is_key(name);
             ColumnName {
                 id: Some(id),
                 name: name.clone(),

@@ -7,11 +7,13 @@ use std::collections::HashSet;
 
 use super::Tracker;
 use super::compare::{Comparer, DriftKind};
-use super::state::{FirstSnapshot, TableState};
+use super::state::{Doubt, FirstSnapshot, TableState};
 use crate::inventory::Table;
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::schema::partition::Place;
+
+const OVERLAPS: &str = "may have rows within the bounds of a removed partition";
 
 impl Tracker {
     /// Returns true if consumers can follow a table to a new `name` at the position `at`, without a
@@ -96,13 +98,19 @@ impl Comparer<'_> {
                 && (new.places.iter().any(|place| place.is_default)
                     || tracker.checked(table.oid).is_none_or(|old| !old.has_same_attachments(new)))
         };
+        let overlapping: Vec<&Table> = inventory.captured().filter(may_overlap).collect();
+        // The stream has already shown these partitions, but the inventory is older than they are.
+        for (oid, newer) in &mut self.result.tables {
+            if newer.first_seen.is_some() && vacated.contains(&newer.root(*oid)) {
+                newer.doubt = Some(Doubt { commit: newer.first_seen, cause: OVERLAPS.to_owned() });
+            }
+        }
         let kind = match tracker.settings.snapshot.reads_data() {
             true => DriftKind::Added,
             false => DriftKind::Changed,
         };
-        for table in inventory.captured().filter(may_overlap).collect::<Vec<_>>() {
-            let reason =
-                format!("{} may have rows within the bounds of a removed partition", table.name);
+        for table in overlapping {
+            let reason = format!("{} {OVERLAPS}", table.name);
             self.report_table(table, reason, kind);
         }
     }

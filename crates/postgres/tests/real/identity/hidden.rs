@@ -13,6 +13,7 @@ async fn no_sequence_of_names_reveals_an_excluded_column() {
         "alter table t drop a;; alter table t rename ssn to a;; alter table t add ssn text;; update t set a = 'secret-2'",
         "alter table t rename ssn to x;; insert into t values (2, 'a', 'secret-2');; drop table t",
         "alter table t rename ssn to x;; update t set x = 'secret-2';; alter table t drop x;; alter table t add x text",
+        "alter table t drop a;; alter table t rename ssn to a;; insert into t values (2, 'secret-2');; drop table t",
     ];
     let settings = [("snapshot.mode", "no_data"), ("topic.routing", "table"), ALL_TABLES];
     for (statements, setting) in migrations.into_iter().zip(settings.into_iter().cycle()) {
