@@ -25,6 +25,7 @@ use highwater_connector::{
 };
 
 use crate::error::{code, unreadable};
+use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::schema::table_schema::{Definition, Table, TableFacts};
 use crate::settings::{RECORD_LIMIT, Settings};
@@ -136,12 +137,20 @@ impl Output {
         description_record(&self.schema_topic, description, position)
     }
 
+    /// Returns the topic of a table's records.
+    ///
+    /// # Errors
+    /// When another table has that topic, or Kafka would reject its name.
+    pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>, ConnectorError> {
+        self.shared.topic(name).map_err(|error| ConnectorError { code: code::TOPIC_NAME, ..error })
+    }
+
     /// Prepares a version of a table for its rows.
     ///
     /// # Errors
     /// When the table cannot have its topic, or its key has no Debezium form.
     pub(crate) fn table(&mut self, definition: Definition<'_>) -> Result<Table, ConnectorError> {
-        let topic = self.shared.topic(definition.name)?;
+        let topic = self.topic(definition.name)?;
         Table::new(definition, &self.settings, &self.database, topic)
     }
 

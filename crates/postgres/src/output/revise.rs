@@ -6,7 +6,7 @@ use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::{At, CHANGES_REPLACED, ObservedColumns, Resolved, SchemaAction};
 use highwater_cdc::{Op, SnapshotMark};
 use highwater_connector::{
-    Bounds, ConnectorError, Parent, SourceItem, TableDescription, TableIdentity,
+    Bounds, Column, ConnectorError, Parent, SourceItem, TableDescription, TableIdentity,
 };
 
 use super::delivery::{Delivery, Stamp};
@@ -15,7 +15,7 @@ use super::now_us;
 use crate::inventory::{Inventory, Table};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
-use crate::schema::identity::dropped_ids;
+use crate::schema::identity::{dropped_ids, root_of};
 use crate::schema::table_schema::TableFacts;
 use crate::tracking::checked::{CheckedColumns, number_released};
 use crate::tracking::state::TableState;
@@ -100,7 +100,10 @@ impl Delivery {
                     self.describe_checked(revision, table, Some(&before));
                 }
                 Some(table) => self.describe_place(revision, table, Some(&before)),
-                None => self.describe_drop(revision, oid, &before),
+                None => {
+                    self.restore_root_columns(revision, oid, &before);
+                    self.describe_drop(revision, oid, &before);
+                }
             }
         }
     }
@@ -185,7 +188,7 @@ impl Delivery {
             if let Some(column) = followed.revealed.first() {
                 self.tracker.note_doubt(oid, None, revealed_cause(column));
             } else if stored.is_some()
-                || !followed.hidden.is_empty() && self.output.shared.topic(&name).is_ok()
+                || !followed.hidden.is_empty() && self.output.topic(&name).is_ok()
             {
                 self.add_version(revision, shape, at);
             }
@@ -300,7 +303,7 @@ impl Delivery {
                 && checked.equal(before)
         };
         // A table that cannot have its topic must leave no description, which a restart would trust.
-        if before.is_some_and(is_current) || self.output.shared.topic(name).is_err() {
+        if before.is_some_and(is_current) || self.output.topic(name).is_err() {
             return;
         }
         let facts = &self.checked_facts(inventory, table, &checked);
@@ -335,6 +338,45 @@ impl Delivery {
     /// skipped, they keep all rows.
     fn reports_removals(&self) -> bool {
         !self.output.settings.skipped.delete
+    }
+
+    /// Gives a dropped partition the columns that its root has now. Consumers that keep partitions
+    /// together would otherwise keep the columns of the partition's last change.
+    fn restore_root_columns(
+        &mut self,
+        revision: &mut Revision<'_>,
+        oid: u32,
+        before: &TableDescription,
+    ) {
+        let inventory = revision.inventory;
+        let root = root_of(before).and_then(|root| inventory.tables.get(&root));
+        let root = root.filter(|root| self.is_merged_root(inventory, root));
+        let (Some(root), Ok(name)) = (root, before.table.parse::<TableName>()) else { return };
+        let checked = CheckedColumns::of(inventory, root);
+        let is_current = |old: &Column| {
+            checked.columns.iter().any(|new| new.id == old.id && new.name == old.name)
+        };
+        if before.columns.iter().all(is_current) && before.columns.len() == checked.columns.len() {
+            return;
+        }
+        let mut facts = self.checked_facts(inventory, root, &checked);
+        facts.lineage.ancestors = vec![root.name.clone()];
+        facts.lacks_key = false;
+        let CheckedColumns { mut columns, origins, dropped } = checked;
+        for column in &mut columns {
+            column.key |= before.columns.iter().any(|old| old.key && old.id == column.id);
+        }
+        let newest = self.output.shared.history.by_id(&self.tracker.table_id(oid));
+        let identity = TableIdentity {
+            parents: newest.map(|newest| newest.identity.parents.clone()).unwrap_or_default(),
+            dropped_columns: dropped_ids(root.oid, &dropped, Some(before), &origins),
+            ..TableIdentity::default()
+        };
+        let observed =
+            ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+        let shape = Shape { oid, name: &name, observed, origins, facts: &facts };
+        let position = revision.position.clone();
+        self.add_version(revision, shape, (&position, self.index));
     }
 
     fn describe_drop(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
@@ -436,7 +478,7 @@ impl Delivery {
     }
 }
 
-fn origin(column: &highwater_connector::Column) -> ColumnName {
+fn origin(column: &Column) -> ColumnName {
     ColumnName { id: column.id.clone(), name: column.name.clone(), ..ColumnName::default() }
 }
 

@@ -234,7 +234,7 @@ impl Incremental {
                 delivery.flush(turn.items);
             }
             Some(_) if !job.cursor.is_read => {
-                let topic = delivery.output.shared.topic(&name)?;
+                let topic = delivery.output.topic(&name)?;
                 recovery::load_delivered(
                     delivery,
                     turn.store.as_ref(),

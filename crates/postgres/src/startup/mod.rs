@@ -111,7 +111,7 @@ pub(crate) async fn open(
     if is_first {
         plan.applied(settings, &inventory)
             .outputs()
-            .try_for_each(|it| output.shared.topic(&it.name).map(drop))?;
+            .try_for_each(|it| output.topic(&it.name).map(drop))?;
         survey::publish(settings, &starter.connections.catalog, &plan, &inventory).await?;
     }
     let replaces = is_first && stored.is_some_and(|it| it.state != State::Intent);
@@ -392,7 +392,7 @@ fn restore_topics(
     // the table, because the next start would give it the topic.
     for table in inventory.outputs() {
         if output.shared.history.knows(&table.name.to_string()) {
-            output.shared.topic(&table.name)?;
+            output.topic(&table.name)?;
         }
     }
     Ok(())

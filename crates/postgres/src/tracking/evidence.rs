@@ -235,12 +235,14 @@ impl Evidence<'_> {
         let columns: Vec<ColumnName> =
             now.iter().map(|it| &it.name).enumerate().map(column).collect();
         let is_unproven = self.facts.is_being_altered || self.facts.exists;
+        // A dropped partition takes no column of its root with it.
+        let are_dropped = !is_unproven && self.root == self.relation.oid;
         let first_changed = now.get(same).or(now.last().filter(|_| before.len() > same));
         Identified {
             columns,
             dropped: changed
                 .iter()
-                .filter_map(|id| number_in(self.root, id).filter(|_| !is_unproven))
+                .filter_map(|id| number_in(self.root, id).filter(|_| are_dropped))
                 .collect(),
             unproven: first_changed.filter(|_| is_unproven).map(|column| column.name.clone()),
         }

@@ -11,11 +11,26 @@ use super::state::{Doubt, FirstSnapshot, TableState};
 use crate::inventory::Table;
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
+use crate::offset::xid::Commit;
 use crate::schema::partition::Place;
 
 const OVERLAPS: &str = "may have rows within the bounds of a removed partition";
 
 impl Tracker {
+    /// Has the partitions of `root` read again, after a dropped one showed columns that the catalog
+    /// can no longer identify.
+    pub(crate) fn doubt_partitions(&mut self, root: u32, commit: Commit) {
+        let follows_ids = self.settings.follows_ids;
+        let is_below = |(oid, state): &(u32, &TableState)| {
+            follows_ids && state.is_output() && state.root(*oid) == root
+        };
+        let partitions: Vec<u32> = self.tables().filter(is_below).map(|(oid, _)| oid).collect();
+        for oid in partitions {
+            let cause = "shares its columns with a dropped partition that was altered".to_owned();
+            self.note_doubt(oid, Some(commit), cause);
+        }
+    }
+
     /// Returns true if consumers can follow a table to a new `name` at the position `at`, without a
     /// second read. Snapshots are kept by name, so neither name may have an unfinished one.
     pub(super) fn can_follow(&self, old: &TableState, name: &TableName, at: Lsn) -> bool {

@@ -49,7 +49,7 @@ impl EventBuilder {
             (open.commit(), (&*open.position, open.index), &mut self.delivery);
         let KnownRelation { relation, name, facts, .. } = known;
         // A table that cannot have its topic must leave no description, which a restart would trust.
-        delivery.output.shared.topic(name)?;
+        delivery.output.topic(name)?;
         let stored = Stored::find(delivery, known, at, open.index < open.skip);
         let Key { columns: key, pending: key_pending } = key(delivery, known, &stored, commit);
         let mut table_facts = facts.table.clone();
@@ -74,12 +74,16 @@ impl EventBuilder {
         table.has_narrow_partition = known.has_narrow_partition;
         table.enums = table.enum_columns(relation, &facts.enums);
         let doubt = doubt.or(unproven.map(|column| unproven_cause(&column)));
+        // Consumers that keep partitions together apply a guess about a dropped one to all of them.
+        let root = root_of(description).unwrap_or(oid);
+        if !facts.exists && root != oid && resolved.change.is_some() && resolved.before.is_some() {
+            delivery.tracker.doubt_partitions(root, commit);
+        }
         if let Some(cause) = doubt.filter(|_| facts.exists || facts.is_being_altered) {
             delivery.tracker.note_doubt(oid, Some(commit), cause);
             self.wants_survey = true;
         }
         if resolved.fresh || resolved.before.is_some() {
-            let root = root_of(description).unwrap_or(oid);
             delivery.described.note(oid, root, &Moment::Commit(commit));
         }
         let change = resolved.change.as_ref().filter(|change| {

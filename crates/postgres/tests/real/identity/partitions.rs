@@ -79,3 +79,19 @@ async fn a_partition_that_is_attached_empty_stops_no_task() {
         assert_eq!(rig.events().filter(|event| event.op() == "c").count(), 2);
     }
 }
+
+#[tokio::test]
+async fn a_dropped_partition_proves_no_drop_of_its_roots_columns() {
+    let mut rig = streaming(PARTITIONED, &[FOLLOW]).await;
+    let statements =
+        "alter table m rename v to w;; alter table m add x int;; update m set w = 2 where id = 1;;
+                      alter table m rename w to v;; drop table m1";
+    rig.migrate_while_stopped(statements).await;
+    let changes = rig.events().filter_map(|event| event.value.get("schema_change"));
+    let changes: Vec<_> = changes.filter(|change| change["table"] == "public.m1").collect();
+    let actions = changes.iter().flat_map(|change| change["actions"].as_array().unwrap());
+    let dropped = actions.filter(|action| action["action"] == "column_dropped");
+    assert_eq!(dropped.map(|action| &action["name"]).collect::<Vec<_>>(), ["w", "x"]);
+    assert_eq!(changes.last().unwrap()["columns"][1]["name"], "v");
+    assert_eq!(rig.count("m2", "snapshot_end"), 2);
+}

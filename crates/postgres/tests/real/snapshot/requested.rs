@@ -159,7 +159,7 @@ async fn a_condition_has_no_marks_and_a_cancelled_snapshot_has_no_end() {
         (0, &json!("cancelled"))
     );
     assert!(
-        rig.warnings().contains("the snapshot of public.t is incomplete"),
+        rig.warnings().contains("public.t is stale: its snapshot is incomplete"),
         "{}",
         rig.warnings()
     );
