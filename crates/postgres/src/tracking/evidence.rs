@@ -80,13 +80,15 @@ impl Evidence<'_> {
                 Some(number) => self.proved_id(number),
                 None => self.guessed_id(&column.name, &possible),
             };
+            let renamed = possible.iter().filter(|now| !now.is_dropped && now.name != column.name);
+            let later_names = renamed.map(|now| now.name.clone());
             let computed_from = possible.iter().flat_map(|possible| self.sources(possible));
             columns.push(ColumnName {
                 id: Some(id),
                 name: column.name.clone(),
                 may_be,
                 computed_from: computed_from.collect(),
-                later_names: Vec::new(),
+                later_names: later_names.collect(),
             });
         }
         // A higher number may have been added after the change, and then appears in a later one.

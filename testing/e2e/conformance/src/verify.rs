@@ -111,7 +111,8 @@ fn descriptions(log: &Log) -> Result<(), String> {
 fn suppress_duplicates(log: &Log) -> Result<Vec<&Event>, String> {
     let (mut events, mut seen, mut lanes) = (Vec::new(), HashMap::new(), HashMap::new());
     for (_, Delivered { event, hw, .. }) in log.events() {
-        if hw.lane.is_none() != event.op.is_snapshot() {
+        // A schema change that a catalog check finds belongs to no transaction.
+        if hw.lane.is_none() != event.op.is_snapshot() && event.op != Op::Ddl {
             return Err(format!("changes have a lane and snapshot records do not: {event:?}"));
         }
         if let Some(lane) = &hw.lane {

@@ -77,3 +77,14 @@ async fn a_table_that_is_excluded_by_its_exact_name_stays_excluded_after_a_renam
     assert!(rig.warnings().contains("public.u is not captured"), "{}", rig.warnings());
     assert_eq!(rig.count("n", "r"), 1);
 }
+
+#[tokio::test]
+async fn a_rule_that_is_updated_after_a_rename_covers_the_earlier_changes() {
+    for (rename, rule) in [("ssn to x", "public.t.x"), ("to u", "public.u.ssn")] {
+        let mut rig = streaming(TABLE, &[EXCLUDED]).await;
+        rig.stopped().await;
+        let statements = format!("update t set ssn = 'secret-2';; alter table t rename {rename}");
+        rig.set("column.exclude.list", rule).migrate(&statements).await;
+        rig.assert_no_leak(rule);
+    }
+}
