@@ -7,7 +7,7 @@ use highwater_cdc::SnapshotMark;
 use highwater_cdc::source::{Cleanup, Ending, Job, after_last_row, before_first_row};
 use highwater_cdc::task::now_us;
 
-use super::Chunk;
+use super::{Chunk, with_configured_condition};
 use crate::catalog::history::{Clock, TIME_ROUNDING};
 use crate::client::Failure;
 use crate::error::Result;
@@ -164,8 +164,10 @@ impl SqlServer {
             ..Cursor::default()
         };
         let retry = Job { rows: 0, cursor, ..read.job.clone() };
+        // A filtered snapshot removes nothing, so another attempt would repeat every row.
+        let as_run = with_configured_condition(&self.settings, &table.name, retry.clone());
         let voids_rows =
-            before_first_row(settings, self.table_read(table, &retry)) != Cleanup::Nothing;
+            before_first_row(settings, self.table_read(table, &as_run)) != Cleanup::Nothing;
         self.context.state.change_table(&table.name, |state| state.keyless_read = None);
         let jobs = &mut self.context.jobs;
         let reason = "it has no key and changed during its snapshot, so rows may be repeated";

@@ -22,6 +22,7 @@ use crate::error::{Result, transient};
 use crate::offset::{Offset, Reading};
 use crate::output::{PAGE_BYTES, SourceBlock, Table};
 use crate::schema::{SortColumn, Style, TableName, Values, text};
+use crate::settings::Settings;
 use crate::source::SqlServer;
 use crate::tracking::state::Cursor;
 
@@ -78,16 +79,26 @@ enum ChunkEnd {
     Failed(Failure),
 }
 
+/// Returns a stored job as it is run. Unless it was requested, its condition is in the settings.
+fn with_configured_condition(
+    settings: &Settings,
+    name: &TableName,
+    job: Job<Cursor>,
+) -> Job<Cursor> {
+    match job.request {
+        Some(_) => job,
+        None => Job { condition: settings.snapshot_condition(name), ..job },
+    }
+}
+
 impl SqlServer {
     /// Reads the next chunk of a table. Returns true if the snapshot made progress.
     pub(crate) async fn snapshot_step(&mut self, name: &TableName) -> Result<bool> {
-        let Some(mut job) = self.context.jobs.job(name).cloned() else { return Ok(false) };
+        let Some(job) = self.context.jobs.job(name).cloned() else { return Ok(false) };
         let Some(table) = self.tables.get(name).cloned() else {
             return self.empty_departed(name, &job).map(|()| true);
         };
-        if job.request.is_none() {
-            job.condition = self.settings.snapshot_condition(name);
-        }
+        let job = with_configured_condition(&self.settings, name, job);
         let stamp = self.stamp(&job, &table.order_text());
         let mut chunk = Chunk { table, job, stamp };
         let mut reader = match self.snapshots.reader.take() {
@@ -316,5 +327,26 @@ impl SqlServer {
         let origin = stamp.origin(context.jobs.row_mark(job, number, last));
         let (op, source) = (Op::Read(table.image(values)), SourceBlock::at(context.offset.lsn));
         table.write(&mut context.output, op, origin, source, |_| Arc::clone(&position))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::source::DatabasePlugin as _;
+
+    use super::*;
+
+    #[test]
+    fn a_job_that_nobody_requested_has_the_configured_condition() {
+        let keys = ["database.hostname", "database.user", "database.names", "topic.prefix"];
+        let filter =
+            [("topic.routing", "table"), ("snapshot.include.collection.list", "dbo[.]other")];
+        let values = keys.map(|key| (key, "shop")).into_iter().chain(filter);
+        let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let config = SqlServer::definition().parse(&values, &[]).unwrap();
+        let (settings, name) = (SqlServer::settings(&config).unwrap(), TableName::new("dbo", "k"));
+        let replaces = |job| with_configured_condition(&settings, &name, job).replaces();
+        assert!(!replaces(Job { is_first: true, ..Job::default() }));
+        assert!(replaces(Job { request: Some("1".to_owned()), ..Job::default() }));
     }
 }

@@ -59,8 +59,9 @@ impl SqlServer {
         if source.session.connection.is_downgraded {
             source.context.warnings.raise("encryption", "", NO_TLS.to_owned());
         }
-        source.adopt_tables(true).await?;
+        // Release 0.2.0 stored only in the offset that a job has begun, and a repair depends on that.
         source.copy_progress_to_job();
+        source.adopt_tables(true).await?;
         source.context.save_state();
         source.recover_snapshots().await?;
         Ok(source)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::{CHANGES_REPLACED, Dialect, Key, Resolved, SchemaChange, TableSchema};
 use highwater_cdc::settings::ChangeHandling;
-use highwater_cdc::source::{Job, NoRow, StoredOffset as _, patch_command};
+use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs, patch_command};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
@@ -218,12 +218,37 @@ impl SqlServer {
         }
         let job =
             Job { reason: Some(reason), condition, cursor: Cursor::repeat(), ..Job::default() };
-        self.context.jobs.queue(name, job);
+        self.context.jobs.change_table(name, |table| queue_repair(table, job));
     }
 
     fn leave_stale(&mut self, name: &TableName, reason: String) {
         // A snapshot that has begun would clear the mark, so it must read the table from the start.
         self.context.jobs.change_job(name, |job| job.cursor.id = JobId::default());
         self.context.jobs.mark_stale(name, reason);
+    }
+}
+
+/// Queues a job that repairs consumers' copies. A first snapshot that has not begun takes its place,
+/// so that one gets a new id: a start must not continue after rows that it finds in the trail.
+fn queue_repair(table: &mut TableJobs<Cursor>, repair: Job<Cursor>) {
+    for job in table.jobs.iter_mut().filter(|job| job.is_first && !job.cursor.is_begun) {
+        job.cursor.id = JobId::default();
+    }
+    table.queue(repair);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_first_snapshot_that_replaces_a_repair_does_not_continue_after_earlier_rows() {
+        let first = Job::<Cursor> { is_first: true, ..Job::default() };
+        let tag_in_trail = first.cursor.tag("id");
+        let mut table = TableJobs { jobs: [first].into(), last: None };
+        let reason = Some("a column was converted".to_owned());
+        queue_repair(&mut table, Job { reason, cursor: Cursor::repeat(), ..Job::default() });
+        assert_eq!(table.jobs.len(), 1);
+        assert_ne!(table.jobs[0].cursor.tag("id"), tag_in_trail);
     }
 }
