@@ -73,6 +73,9 @@ pub(super) struct SourceColumn {
     /// The target type that follows from the source's type.
     pub(super) declared: String,
     pub(super) state: ColumnState,
+    /// The id that the column had before the source lost track of it. The source may return to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former_id: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -178,12 +181,11 @@ impl Mapping {
     }
 
     /// Finds each mapped column in the target's catalog, whoever has renamed it. Returns the ids of
-    /// the shape's columns that are gone.
+    /// the shape's columns that are gone, or that it may have mistaken for each other.
     pub(crate) fn locate(&mut self, engine: Engine, shape: &Shape, table: &Table) -> Vec<String> {
         let old = std::mem::take(&mut self.columns);
         let is_known = |name: &str| old.iter().any(|column| column.name == name);
         let has_numbers = engine == Engine::Postgres && self.recognizes(table) == Some(true);
-        let is_renamed = !has_numbers && is_renamed_already(engine, &old, shape, table);
         let listed = |column: &Column| MappedColumn {
             name: column.name.clone(),
             number: column.number,
@@ -203,7 +205,9 @@ impl Mapping {
                 let Some(source) = &own.holds else { return false };
                 let found = match evidence {
                     0 if has_numbers => numbered(own),
-                    0 => new_name(own, shape).filter(|_| is_renamed).and_then(named),
+                    0 => new_name(own, shape)
+                        .filter(|_| is_renamed_already(engine, own, &old, shape, table))
+                        .and_then(named),
                     1 => named(&own.name),
                     2 => named(&set_aside(&source.name, &source.id)),
                     3 => new_name(own, shape).and_then(named),
@@ -222,8 +226,15 @@ impl Mapping {
                 false
             });
         }
-        let lost = unplaced.into_iter().filter_map(MappedColumn::id);
-        lost.filter(|id| shape.column_by_id(id).is_some()).map(str::to_owned).collect()
+        let mut lost: Vec<_> = unplaced.into_iter().filter_map(MappedColumn::id).collect();
+        // Without numbers, columns in another order may have been moved or may have swapped names.
+        let held = || old.iter().filter_map(MappedColumn::id);
+        if !has_numbers
+            && !held().filter_map(|id| self.column(id)).is_sorted_by_key(|column| column.number)
+        {
+            lost = held().collect();
+        }
+        lost.into_iter().filter(|id| shape.column_by_id(id).is_some()).map(str::to_owned).collect()
     }
 }
 
@@ -234,19 +245,39 @@ pub(super) fn new_name<'a>(column: &MappedColumn, shape: &'a Shape) -> Option<&'
     (*name != source.name || column.is_set_aside()).then_some(name)
 }
 
-/// Returns true if the table shows all the renames of `shape`. After a swap every old name still
-/// exists, so only the positions can show it.
+/// Returns true if the table shows the rename of a column, and all renames that pass names on to or
+/// from it.
 fn is_renamed_already(
     engine: Engine,
-    columns: &[MappedColumn],
+    column: &MappedColumn,
+    all: &[MappedColumn],
     shape: &Shape,
     table: &Table,
 ) -> bool {
-    let renames = columns.iter().filter_map(|own| Some((own, new_name(own, shape)?)));
-    let found: Option<Vec<_>> =
-        renames.map(|(own, name)| Some((own, table.column(engine, name)?))).collect();
-    found.is_some_and(|found| {
-        found.iter().any(|(own, _)| table.column(engine, &own.name).is_none())
-            || found.iter().all(|(own, column)| own.number == column.number)
-    })
+    let renames: Vec<_> = all.iter().filter_map(|own| Some((own, new_name(own, shape)?))).collect();
+    let mut names = vec![column.name.as_str()];
+    let mut chain = Vec::new();
+    while let Some((own, to)) = renames.iter().find(|rename| {
+        (names.contains(&rename.0.name.as_str()) || names.contains(&rename.1))
+            && !chain.contains(*rename)
+    }) {
+        names.extend([own.name.as_str(), *to]);
+        chain.push((*own, *to));
+    }
+    chain.sort_by_key(|(own, _)| own.number);
+    let found: Option<Vec<&Column>> =
+        chain.iter().map(|(_, to)| table.column(engine, to)).collect();
+    let Some(found) = found else { return false };
+    let is_passed_on = |name: &str| chain.iter().any(|(own, _)| own.name == name);
+    if chain.iter().all(|(_, to)| is_passed_on(to)) {
+        // After a swap every name still exists, so only the order of the columns can show it.
+        return found.is_sorted_by_key(|column| column.number);
+    }
+    // The first name is gone, or a new column has it.
+    let is_new = |name: &str| all.iter().all(|own| own.name != name);
+    chain.iter().any(|(own, _)| table.column(engine, &own.name).is_none())
+        || chain
+            .iter()
+            .zip(found)
+            .all(|((own, to), now)| own.number == now.number && (is_passed_on(to) || is_new(to)))
 }

@@ -93,6 +93,7 @@ impl Planner<'_> {
             name: name.clone(),
             declared: declared_type(self.settings.engine(), self.shape, at),
             state: ColumnState::Delivered,
+            former_id: None,
         }
     }
 
@@ -115,12 +116,14 @@ impl Planner<'_> {
                 Some(old)
                     if old.state == ColumnState::Delivered
                         && self.shape.column_by_id(&old.id).is_none()
-                        && !dropped.contains(&old.id)
+                        && (!dropped.contains(&old.id) || old.former_id == wanted.id)
                         && !excluded.contains(&old.id) =>
                 {
                     let in_key = mapping.key.iter_mut().filter(|id| **id == old.id);
                     in_key.for_each(|id| id.clone_from(&source.id));
                     source.declared.clone_from(&old.declared);
+                    let first_id = old.former_id.clone().unwrap_or_else(|| old.id.clone());
+                    source.former_id = Some(first_id).filter(|id| *id != source.id);
                 }
                 Some(_) => continue,
             }

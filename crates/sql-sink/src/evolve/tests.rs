@@ -173,6 +173,21 @@ fn older_records_follow_a_column_that_was_renamed_ahead() {
 }
 
 #[test]
+fn a_drop_before_a_rename_does_not_look_like_that_rename() {
+    let mut model = Model::new("mysql", "follow", "*1 id integer, 2 a text, 3 b text, 4 c text");
+    model.apply("*1 id integer, 3 c text", &["2", "4"]).unwrap();
+    assert_eq!(model.contents(), "c=3 id=1");
+}
+
+#[test]
+fn an_unrecorded_rename_does_not_count_for_a_swap() {
+    let mut model = Model::new("mysql", "follow", "*1 id integer, 2 a text, 3 b text, 4 c text");
+    let shape = model.shape("*1 id integer, 2 b text, 3 a text, 4 d text", &[]);
+    model.run(&shape, || true).unwrap();
+    assert_eq!(model.contents(), "a=3 b=2 d=4 id=1");
+}
+
+#[test]
 fn only_a_proved_drop_removes_a_column() {
     let mut model = Model::new("postgres", "follow", TABLE);
     model.column("a").is_nullable = false;
@@ -191,6 +206,8 @@ fn an_unproven_column_keeps_the_column_of_its_name() {
     let mut model = Model::new("mysql", "follow", TABLE);
     let retype = Step::Retype { name: "a".to_owned(), declared: "date".to_owned() };
     assert_eq!(model.apply("*4 id integer, 5 a date, 6 b text", &[]).unwrap(), [retype]);
+    let proved = model.apply("*1 id integer, 2 a date, 3 b text", &["4", "5", "6"]);
+    assert_eq!(proved.unwrap(), []);
 }
 
 #[test]
