@@ -82,9 +82,12 @@ impl Identity {
             self.former_parents =
                 Some(if self.is_dropped { change.parents.clone() } else { Vec::new() });
         }
+        // Such a partition is described without columns until it is detached.
+        let had_no_columns =
+            description_before(change).is_some_and(|before| before.columns.is_empty());
         for action in &change.actions {
             match action {
-                SchemaAction::PartitionDetached { parents } if change.columns.is_empty() => {
+                SchemaAction::PartitionDetached { parents } if had_no_columns => {
                     self.former_parents = Some(parents.clone());
                 }
                 SchemaAction::TableReplaced { id } => {

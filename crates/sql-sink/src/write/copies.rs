@@ -269,7 +269,10 @@ impl Applier {
     ) -> Result<Option<Mapping>> {
         let Subject { shape, identity, mode, .. } = subject;
         let mut mapping = Mapping::new(&identity.table_id, shape);
-        mapping.is_split = identity.root.is_some();
+        if let Some(root) = &identity.root {
+            mapping.is_split = true;
+            self.record_split(root).await?;
+        }
         let is_renamed = identity.before.as_ref().is_some_and(|before| before.table != shape.table);
         let mut lacks_rows = previous.is_some() || is_renamed;
         if mode == Mode::Change && self.must_vacate(subject) {

@@ -20,15 +20,25 @@ impl Applier {
         &mut self,
         subject: Subject<'_>,
     ) -> Result<Option<Placement>> {
-        let Subject { identity, mode, .. } = subject;
+        let Subject { shape, identity, mode, .. } = subject;
+        let has_columns = shape.columns.iter().any(|column| column.id.is_some());
         if let Some(parents) = &identity.former_parents {
-            return match mode {
-                _ if parents.is_empty() => Ok(Some(Placement::Nowhere)),
-                Mode::Probe => Ok(Some(Placement::Due)),
-                Mode::Change => {
-                    self.remove_by_bounds(subject, parents).await.map(|()| Some(Placement::Nowhere))
-                }
-            };
+            if mode == Mode::Probe {
+                return Ok(Some(Placement::Due));
+            }
+            self.remove_by_bounds(subject, parents).await?;
+            if has_columns {
+                return Ok(None);
+            }
+            // A table that was attached has had a copy of its own.
+            if let Some(mut own) = self.mapping(&identity.table_id).await? {
+                self.discard_copy(subject, &mut own).await?;
+                self.store(&own).await?;
+            }
+            return Ok(Some(Placement::Nowhere));
+        }
+        if !has_columns && identity.root.is_some() && !identity.is_dropped {
+            return Ok(Some(Placement::Nowhere));
         }
         let mut own = self.mapping(&identity.table_id).await?;
         let root = identity.root.as_ref().filter(|_| !identity.is_dropped);
@@ -102,10 +112,20 @@ impl Applier {
             }
         };
         if is_split {
-            let root = stored.unwrap_or_else(|| Mapping::new(&partition.root, root));
-            self.store(&Mapping { is_split, is_shared: true, ..root }).await?;
+            self.record_split(root).await?;
         }
         Ok(is_split)
+    }
+
+    /// Records that the partitions of a table have tables of their own, unless some are merged already.
+    pub(super) async fn record_split(&mut self, root: &Shape) -> Result<()> {
+        let Some(id) = root.partition().map(|partition| &partition.root) else { return Ok(()) };
+        if self.mapping(id).await?.is_some() {
+            return Ok(());
+        }
+        let mut mapping = Mapping { is_split: true, is_shared: true, ..Mapping::new(id, root) };
+        mapping.table = mapping.aside_name();
+        self.store(&mapping).await
     }
 
     /// Returns true if the sink has written a table of this name without knowing its ids.
