@@ -43,6 +43,10 @@ pub(crate) struct Mapping {
     /// The ids of the columns whose values only a snapshot can supply. The table's id stands for
     /// whole rows.
     pub(crate) unfilled: Vec<String>,
+    /// The names of the columns that need no search for foreign values before they hold a source
+    /// column, because the sink is adding them or has searched them.
+    #[serde(skip)]
+    pub(super) cleared: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,9 +64,6 @@ pub(crate) struct MappedColumn {
     pub(super) declared: String,
     /// The source column that it holds. `None` for a column of the target's own.
     pub(super) holds: Option<SourceColumn>,
-    /// Whether the column existed before the mapping and holds no source column. It may have values
-    /// of a source column that was dropped before the source had ids.
-    pub(super) is_legacy: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -191,8 +192,6 @@ impl Mapping {
             number: column.number,
             declared: column.declared.clone(),
             holds: None,
-            is_legacy: old.is_empty()
-                || old.iter().any(|own| own.is_legacy && own.name == column.name),
         };
         self.columns = table.columns.iter().map(listed).collect();
         self.marker = Some(table.marker.clone());
@@ -222,7 +221,7 @@ impl Mapping {
                     column.holds.is_none() && found.is_some_and(|found| found.name == column.name)
                 };
                 let Some(column) = self.columns.iter_mut().find(is_free) else { return true };
-                (column.holds, column.is_legacy) = (Some(source.clone()), false);
+                column.holds = Some(source.clone());
                 false
             });
         }

@@ -8,7 +8,7 @@ use crate::error::{Result, code, patch, stop};
 use crate::record::{Identity, Membership, Shape, ShapeColumn};
 use crate::settings::{Evolution, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
-use crate::types::{ColumnType, SqlType};
+use crate::types::{ColumnType, Engine, SqlType};
 
 /// The inputs of one decision. The mapping's columns must have been located in `table`.
 pub(crate) struct Planner<'a> {
@@ -104,10 +104,14 @@ impl Planner<'_> {
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
         let mut step = None;
         for (at, wanted) in self.unmapped(mapping) {
-            let Some(index) = self.occupant(&wanted.name) else { continue };
+            let Some(index) = self.occupant(&wanted.name) else {
+                mapping.cleared.push(wanted.name.clone());
+                continue;
+            };
             let (column, mut source) = (&mut mapping.columns[index], self.source_column(at));
             match &column.holds {
-                None if column.is_legacy && !is_first && *is_trail => {
+                // The source's new column is NULL in the existing rows, unless a snapshot follows.
+                None if !mapping.cleared.contains(&column.name) && !is_first && *is_trail => {
                     step.get_or_insert(Step::Inspect { name: column.name.clone(), id: source.id });
                     continue;
                 }
@@ -127,7 +131,8 @@ impl Planner<'_> {
                 }
                 Some(_) => continue,
             }
-            (column.holds, column.is_legacy) = (Some(source), false);
+            mapping.cleared.retain(|name| *name != column.name);
+            column.holds = Some(source);
         }
         if is_first {
             mapping.key = self.shape.key_ids();
@@ -228,12 +233,36 @@ impl Planner<'_> {
                 && column.kind == SqlType::Other
                 && ColumnType::parse(engine.into(), &column.declared).native.is_none();
             let differs = column.declared != declared || column.checks_json();
-            if differs && !column.is_generated && !is_custom {
+            if differs
+                && !column.is_generated
+                && !is_custom
+                && !self.stays_wider(at, column, &source.declared)
+            {
                 return Some(Step::Retype { name: name.clone(), declared });
             }
             source.declared = declared;
         }
         None
+    }
+
+    /// Returns true if a column keeps a type that holds more than the shape's. Only the `ddl` record
+    /// that leaves the column's present type narrows it. An older description that is read again must
+    /// not, because no snapshot would restore the values. `applied` is the type in the mapping.
+    fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
+        let engine = self.settings.engine();
+        let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
+        let wanted = kind_of(&declared_type(engine, self.shape, at));
+        let is_narrower = wanted != column.kind && column.kind.union(wanted) == Some(column.kind);
+        let before = self.identity.before.as_deref().and_then(|before| {
+            let index =
+                before.columns.iter().position(|old| old.id == self.shape.columns[at].id)?;
+            Some(declared_type(engine, before, index))
+        });
+        let is_next_change =
+            self.is_ddl && kind_of(before.as_deref().unwrap_or(applied)) == column.kind;
+        // MySQL cannot put long text into a key.
+        let joins_key = self.shape.key.contains(&at) && !self.is_primary(&column.name);
+        is_narrower && !is_next_change && !(joins_key && engine == Engine::MySql)
     }
 
     /// Removes NOT NULL from a column that records lack, or that has left the key.

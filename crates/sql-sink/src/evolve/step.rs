@@ -82,13 +82,15 @@ impl Step {
 
     /// Records in the mapping that the step has run.
     pub(crate) fn record(&self, mapping: &mut Mapping) {
+        if let Self::Inspect { name, .. } = self {
+            mapping.cleared.push(name.clone());
+        }
         let columns = &mut mapping.columns;
         let (Self::Rename { from: name, .. }
         | Self::Copy { from: name, .. }
         | Self::Drop { name }
         | Self::Retype { name, .. }
-        | Self::Clear { name }
-        | Self::Inspect { name, .. }) = self
+        | Self::Clear { name }) = self
         else {
             return;
         };
@@ -103,10 +105,10 @@ impl Step {
                 let moved = source.clone();
                 (source.id, source.state) = (format!("~{name}"), ColumnState::Obsolete);
                 if let Some(target) = columns.iter_mut().find(|column| column.name == *to) {
-                    (target.holds, target.is_legacy) = (Some(moved), false);
+                    target.holds = Some(moved);
                 }
             }
-            _ => (column.holds, column.is_legacy) = (None, false),
+            _ => column.holds = None,
         }
     }
 

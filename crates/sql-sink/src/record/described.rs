@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use highwater_cdc::schema::SchemaChange;
+use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::TableDescription;
 
 use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
 use super::naming::SourceNames;
 use super::shape::Fields;
 use super::{Provenance, Shape};
-use crate::error::Result;
+use crate::error::{Result, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType};
 
@@ -43,6 +43,7 @@ impl Described<'_> {
 
     /// Returns the shape to which a `ddl` record leads.
     pub(super) fn changed_shape(&self, change: &SchemaChange) -> Result<Arc<Shape>> {
+        self.check_field_lists(change)?;
         let mut fields = self.of_table(&change.table).fields(&change.description())?;
         if let Some(identity) = &mut fields.identity {
             identity.add_change(change);
@@ -58,6 +59,25 @@ impl Described<'_> {
             });
         }
         Shape::new(self.settings, self.topic, fields)
+    }
+
+    /// Rejects a rename that would move a column into or out of the sink's field lists.
+    fn check_field_lists(&self, change: &SchemaChange) -> Result<()> {
+        for action in &change.actions {
+            let SchemaAction::ColumnRenamed { from, to, .. } = action else { continue };
+            let is_key = change.columns.iter().any(|column| column.key && column.name == *to);
+            if !is_key
+                && self.settings.writes(self.topic, from) != self.settings.writes(self.topic, to)
+            {
+                let what = format!(
+                    "the source has renamed column {from} of {} to {to}, and a field list has only one of the names",
+                    change.table
+                );
+                let remedy = "put both names into field.exclude.list or field.include.list";
+                return Err(stop(code::TABLE, what, remedy));
+            }
+        }
+        Ok(())
     }
 
     /// Returns these facts for another table of the same source, given by its qualified name.

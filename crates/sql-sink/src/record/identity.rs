@@ -118,11 +118,13 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// Returns true if both have the same bounds in the same partitioned tables.
+    /// Returns true if both have the same bounds in the same partitioned tables, and their rows are
+    /// found in the same way.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
         let is_same =
             |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
-        self.levels.len() == other.levels.len()
+        self.membership == other.membership
+            && self.levels.len() == other.levels.len()
             && self.levels.iter().zip(&other.levels).all(is_same)
     }
 }

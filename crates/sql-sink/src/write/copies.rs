@@ -234,6 +234,15 @@ impl Applier {
             self.store(&Mapping::new(id, shape)).await?;
         }
         let Some(mut other) = occupant else { return Ok(table) };
+        if !other.is_dropped
+            && other.origin != shape.source
+            && identity.replaces.as_ref() != Some(&other.id)
+        {
+            let what =
+                format!("after a rename, two source tables would both be copied to table {name}");
+            let remedy = "give them different tables with collection.name.format, and request a snapshot of each";
+            return Err(stop(code::TABLE, what, remedy));
+        }
         let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !other.is_shared;
         let (aside, stays) = (other.aside_name(), table.clone().filter(|table| !is_copy(table)));
         if table.is_some() && stays.is_none() {

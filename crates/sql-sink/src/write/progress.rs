@@ -47,7 +47,7 @@ impl Progress {
         let (table, defect) = self.defects.iter().rev().max_by_key(|(_, defect)| **defect)?;
         let cause = match defect {
             Defect::Dropped => "was dropped in the target, and has only the later changes",
-            Defect::Unfilled => "lacks values since a schema change",
+            Defect::Unfilled => "may have wrong or missing values since a schema change",
             Defect::MissedChanges => "has changes that could not be applied completely",
         };
         let others = match self.defects.len() - 1 {
