@@ -61,6 +61,18 @@ class Postgres(SinkTest):
         self.recover("SQL_SINK_TABLE", "otherwise rename it")
         self.shows("SELECT a FROM f", "a")
 
+    def test_rename_leaves_a_field_list(self) -> None:
+        self.migrate(FOLLOW | {"field.exclude.list": "a"}, "", "ALTER TABLE e RENAME a TO c")
+        self.recover("SQL_SINK_TABLE", patch={"field.exclude.list": "a,c"})
+        self.has_columns("e", "id", "a", "b")
+
+    def test_rename_meets_another_source_table(self) -> None:
+        self.source("CREATE SCHEMA o; CREATE TABLE o.f (id int PRIMARY KEY); INSERT INTO o.f VALUES (7)")
+        self.migrate(FOLLOW | {"collection.name.format": "${source.table}"}, "", "ALTER TABLE e RENAME TO f")
+        self.recover("SQL_SINK_TABLE", patch={"collection.name.format": "${source.schema}.${source.table}"})
+        self.highwater("snapshot", f"{self.name}-source", "public.f", "o.f")
+        self.shows("SELECT id FROM public.f UNION ALL SELECT id FROM o.f", "1", "7")
+
     def test_view_blocks_a_drop(self) -> None:
         self.migrate(FOLLOW, "CREATE VIEW v AS SELECT a FROM e", "ALTER TABLE e DROP a")
         self.recover("SQL_SINK_TABLE", "fix the cause", lambda: self.target("DROP VIEW v"))

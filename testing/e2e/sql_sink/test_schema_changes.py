@@ -100,6 +100,36 @@ class Behaviour:
         self.shows("SELECT v FROM y UNION ALL SELECT a FROM e", "x", "b", "b")
         self.has_tables("t", "e", "x", "y")
 
+    def test_a_replay_does_not_narrow_a_column(self):
+        self.copy_of("CREATE TABLE w (id int PRIMARY KEY, v varchar(3)); INSERT INTO w VALUES (1, 'a')")
+        self.source("ALTER TABLE w ALTER v TYPE varchar(9); INSERT INTO w VALUES (2, 'too long')")
+        self.shows("SELECT v FROM w", "a", "too long")
+        self.stop()
+        self.target("DELETE FROM t WHERE id = 1")
+        self.highwater("offsets", "delete", self.name)
+        self.resume()
+        self.shows("SELECT note FROM t WHERE id = 1", "first")
+        self.has_no_warning()
+        self.shows("SELECT v FROM w", "a", "too long")
+
+    def test_values_of_an_own_column_are_reported(self):
+        self.copy_of(PAIR)
+        self.target("ALTER TABLE e ADD n int; UPDATE e SET n = 7")
+        self.source("ALTER TABLE e ADD n int")
+        self.wait("the status warns", lambda: "since a schema change" in (self.fact("warnings") or ""))
+        self.highwater("snapshot", f"{self.name}-source", "public.e")
+        self.shows("SELECT id, n FROM e", "1|")
+        self.has_no_warning()
+
+    def test_a_partition_gets_its_own_key(self):
+        self.copy_of("""CREATE TABLE s (id int, n int) PARTITION BY LIST (n);
+            CREATE TABLE s1 PARTITION OF s FOR VALUES IN (1); ALTER TABLE s1 REPLICA IDENTITY FULL;
+            INSERT INTO s VALUES (1, 1)""")
+        self.source("ALTER TABLE s1 ADD PRIMARY KEY (id); ALTER TABLE s1 REPLICA IDENTITY DEFAULT")
+        self.has_columns("s", "id", "n", "__source_partition")
+        self.has_no_warning()
+        self.shows("SELECT id, n FROM s", "1|1")
+
     def test_a_table_replaced_by_hand_is_reported(self):
         self.copy_of(PAIR, {}, WATCHFUL)
         self.target("DROP TABLE e; CREATE TABLE e (id int PRIMARY KEY, a text, b text)")
@@ -124,7 +154,8 @@ class Behaviour:
         self.has_no_warning()
 
     def test_range_and_list_partitions(self):
-        self.copy_of("""CREATE TABLE s (id int, day date, zone text, PRIMARY KEY (id, day, zone)) PARTITION BY RANGE (day);
+        self.copy_of("""
+            CREATE TABLE s (id int, day date, zone text, PRIMARY KEY (id, day, zone)) PARTITION BY RANGE (day);
             CREATE TABLE s1 PARTITION OF s FOR VALUES FROM (MINVALUE) TO ('2024-01-01');
             CREATE TABLE s2 PARTITION OF s FOR VALUES FROM ('2024-01-01') TO ('2025-01-01') PARTITION BY LIST (zone);
             CREATE TABLE s2a PARTITION OF s2 FOR VALUES IN ('a', 'b'); CREATE TABLE s2z PARTITION OF s2 DEFAULT;

@@ -151,6 +151,10 @@ impl Applier {
             Some(table) => Some(Arc::clone(table)),
             None => find(&mut self.target, shape, is_open).await?.map(Arc::new),
         };
+        if table.is_none() && self.tables.has(name) {
+            // A snapshot that begins now must not count as running in the dropped table.
+            self.tables.forget();
+        }
         let ddl = match table {
             Some(_) if !self.may_write(shape, action).await? => return Ok(None),
             Some(table) => match alterations(&settings, collation, shape, &table) {
