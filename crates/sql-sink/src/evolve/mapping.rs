@@ -46,7 +46,7 @@ pub(crate) struct Mapping {
     /// The names of the columns that need no search for foreign values before they hold a source
     /// column, because the sink is adding them or has searched them.
     #[serde(skip)]
-    pub(super) cleared: Vec<String>,
+    pub(crate) cleared: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
