@@ -10,7 +10,7 @@ use highwater_cdc::encode::json_type;
 use highwater_cdc::schema::{
     At, Dialect, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaChange,
 };
-use highwater_connector::{ConnectorError, SourceItem, TableDescription};
+use highwater_connector::{Bounds, ConnectorError, SourceItem, TableDescription};
 
 use super::delivery::{Delivery, Stamp};
 use crate::catalog::rows::{Layout, Target};
@@ -130,6 +130,7 @@ impl Delivery {
             }
             column.key &= !facts.lacks_key;
         }
+        rename_partition_keys(&mut observed, facts.root(oid), &facts.attributes);
         let mut resolved = self.output.shared.history.resolve(&name.to_string(), observed, at);
         pair_by_name_across_trees(&mut resolved);
         let doubt = revealed.first().map(|column| revealed_cause(column));
@@ -241,6 +242,33 @@ impl Delivery {
             items.push(SourceItem::Record(self.output.description(description, position)));
         }
         Ok(())
+    }
+}
+
+/// Gives the columns in a partition's bounds the names that they have in its description. The bounds
+/// come from the catalog, which can show a rename that the stream has not reached.
+fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[CatalogColumn]) {
+    let ObservedColumns { columns, identity, .. } = observed;
+    let described = |name: &str| {
+        let column = catalog.iter().find(|column| !column.is_dropped && column.name == name)?;
+        let id = column_id(root, column.root_number?);
+        columns
+            .iter()
+            .find(|column| column.id.as_ref() == Some(&id))
+            .map(|column| column.name.clone())
+    };
+    for bounds in identity.parents.iter_mut().filter_map(|parent| parent.bounds.as_mut()) {
+        let names = match bounds {
+            Bounds::List { column, .. } => std::slice::from_mut(column),
+            Bounds::Range { columns, .. }
+            | Bounds::Hash { columns, .. }
+            | Bounds::Default { columns } => columns.as_mut_slice(),
+        };
+        for name in names {
+            if let Some(earlier) = described(name) {
+                *name = earlier;
+            }
+        }
     }
 }
 
