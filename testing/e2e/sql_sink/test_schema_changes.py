@@ -165,6 +165,7 @@ class Behaviour:
         self.has_tables("t", "s")
         self.source("TRUNCATE s2z; ALTER TABLE s RENAME day TO sold")
         self.shows("SELECT id FROM s WHERE sold IS NOT NULL", "1", "2", "4")
+        self.has_columns("s", "id", "sold", "zone")
         self.target("INSERT INTO s VALUES (8, '2024-02-02', 'b'), (9, '2026-01-01', 'b')")
         self.highwater("snapshot", f"{self.name}-source", "public.s3")
         self.shows("SELECT id FROM s", "1", "2", "4", "8")

@@ -275,7 +275,8 @@ impl Planner<'_> {
             let has_left_key = self.settings.evolution == Evolution::Follow
                 && mapping.key.contains(&source.id)
                 && !key.contains(&source.id);
-            (has_left_key || source.state != ColumnState::Delivered)
+            let is_excluded = self.identity.excluded.contains(&source.id);
+            (has_left_key || is_excluded || source.state != ColumnState::Delivered)
                 && !(column.is_nullable || column.has_default || self.is_primary(&column.name))
         };
         let column = mapping.columns.iter().find(blocks)?;

@@ -28,7 +28,7 @@ pub(crate) struct Identity {
     pub(crate) is_trail: bool,
     /// The ids of the columns that the source has proved dropped.
     pub(crate) dropped: Vec<String>,
-    /// The ids of the columns that a rule of the source hides.
+    /// The ids of the columns that a rule of the source excludes. A description can still list them.
     pub(crate) excluded: Vec<String>,
     pub(crate) is_dropped: bool,
     /// The id of the table that had this table's name, if a `ddl` record says so.
@@ -61,7 +61,11 @@ impl Identity {
             generation: generation.to_owned(),
             is_trail,
             dropped: dropped_columns.clone(),
-            excluded: hidden.iter().filter_map(|column| column.id.clone()).collect(),
+            excluded: hidden
+                .iter()
+                .filter(|column| column.is_excluded)
+                .filter_map(|column| column.id.clone())
+                .collect(),
             is_dropped: *is_dropped,
             ..Self::default()
         };
