@@ -59,7 +59,7 @@ impl Scopes<'_> {
         match partition.membership {
             Membership::Column => Some(format!(
                 "t.{} = {}",
-                self.engine.quote(SOURCE_PARTITION),
+                self.engine.quoted(SOURCE_PARTITION),
                 literal(&partition.id)
             )),
             Membership::Listed if self.root.has_own_rows => None,
@@ -146,7 +146,7 @@ impl Scopes<'_> {
     }
 
     fn name(&self, column: &Column) -> String {
-        format!("t.{}", self.engine.quote(&column.name))
+        format!("t.{}", self.engine.quoted(&column.name))
     }
 
     /// Returns the column in a form that no collation makes equal to another value.

@@ -3,6 +3,7 @@
 use super::mapping::{ColumnState, Mapping};
 use super::plan::Planner;
 use crate::sql::Column;
+use crate::sql::Dialect as _;
 use crate::types::{ColumnType, Engine, SqlType};
 
 /// One statement on a target table. Names are those of the target's columns.
@@ -49,7 +50,7 @@ impl Step {
     pub(crate) fn sql(&self, planner: &Planner<'_>) -> String {
         let (engine, table) = (planner.settings.engine(), planner.table);
         let (quoted, rows) = (engine.qualified(&table.name), table.rows(engine));
-        let quote = |name: &String| engine.quote(name);
+        let quote = |name: &String| engine.quoted(name);
         let clause = match self {
             Self::Extend(sql) => return sql.clone(),
             Self::Copy { from, to } => {
@@ -122,7 +123,7 @@ impl Step {
             Engine::Postgres => Some(vec![format!(
                 "ALTER TABLE {} ALTER COLUMN {} TYPE {declared} USING NULL",
                 engine.qualified(&table.name),
-                engine.quote(name)
+                engine.quoted(name)
             )]),
             // An update would fire the table's triggers.
             Engine::MySql if table.is_linked => None,
@@ -137,7 +138,7 @@ impl Step {
 fn retyping(planner: &Planner<'_>, column: &Column, declared: &str) -> String {
     let engine = planner.settings.engine();
     let (name, kind) =
-        (engine.quote(&column.name), ColumnType::parse(engine.into(), declared).kind);
+        (engine.quoted(&column.name), ColumnType::parse(engine.into(), declared).kind);
     let is_same_family = column.kind != SqlType::Other && column.kind.union(kind).is_some();
     let is_text = matches!(kind, SqlType::Text(_));
     match engine {

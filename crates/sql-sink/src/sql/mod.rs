@@ -18,6 +18,9 @@ pub(crate) use table::{
 };
 pub(crate) use value_list::ValueList;
 
+// The sessions of both engines are set up to treat a backslash as text.
+pub(crate) use highwater_database::standard_literal as literal;
+
 use crate::record::TableName;
 use crate::types::Engine;
 
@@ -51,29 +54,39 @@ impl From<String> for Statement<'_> {
     }
 }
 
-impl Engine {
-    /// Quotes an identifier.
-    pub(crate) fn quote(self, name: &str) -> String {
-        match self {
-            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
-            Self::MySql => format!("`{}`", name.replace('`', "``")),
-        }
-    }
-
-    pub(crate) fn qualified(self, name: &TableName) -> String {
-        join(name.schema.iter().chain([&name.table]), ".", |part| self.quote(part))
-    }
+/// The SQL that differs between the engines.
+pub(crate) trait Dialect {
+    /// Returns the quoted name of a table, with its schema.
+    fn qualified(self, name: &TableName) -> String;
 
     /// Returns the statements that give a table another name, which may be in another schema.
-    pub(crate) fn renaming(self, from: &TableName, to: &TableName) -> Vec<String> {
+    fn renaming(self, from: &TableName, to: &TableName) -> Vec<String>;
+
+    /// Returns the statements of a step. `keys` is set while the table's snapshot is running.
+    fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>>;
+
+    /// Returns the statements that remove all rows of the tables, or those that satisfy a table's
+    /// condition in `scopes`. In PostgreSQL the tables may refer to each other.
+    ///
+    /// `TRUNCATE` is not used, because it would commit in MySQL, and in PostgreSQL show an empty
+    /// table to older transactions.
+    fn clear(self, tables: &[&str], scopes: &[Option<String>], is_soft: bool) -> Vec<String>;
+}
+
+impl Dialect for Engine {
+    fn qualified(self, name: &TableName) -> String {
+        join(name.schema.iter().chain([&name.table]), ".", |part| self.quoted(part))
+    }
+
+    fn renaming(self, from: &TableName, to: &TableName) -> Vec<String> {
         let (old, new) = (self.qualified(from), self.qualified(to));
         let renamed =
-            |old: &str, name: &str| format!("ALTER TABLE {old} RENAME TO {}", self.quote(name));
+            |old: &str, name: &str| format!("ALTER TABLE {old} RENAME TO {}", self.quoted(name));
         match (self, &to.schema) {
             (Self::MySql, _) => vec![format!("ALTER TABLE {old} RENAME TO {new}")],
             (Self::Postgres, Some(schema)) if from.schema != to.schema => {
                 let moved =
-                    |old: &str| format!("ALTER TABLE {old} SET SCHEMA {}", self.quote(schema));
+                    |old: &str| format!("ALTER TABLE {old} SET SCHEMA {}", self.quoted(schema));
                 if from.table == to.table {
                     return vec![moved(&old)];
                 }
@@ -87,22 +100,16 @@ impl Engine {
         }
     }
 
-    /// Returns the statements of a step. `keys` is set while the table's snapshot is running.
-    pub(crate) fn statements<'a>(
-        self,
-        step: &Step<'a>,
-        keys: Option<&SnapshotKeys>,
-    ) -> Vec<Statement<'a>> {
+    fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
         match self {
             Self::Postgres => postgres::statements(step, keys),
             Self::MySql => mysql::statements(step, keys),
         }
     }
-}
 
-/// Quotes a string. The sessions of both engines are set up to treat a backslash as text.
-pub(crate) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+    fn clear(self, tables: &[&str], scopes: &[Option<String>], is_soft: bool) -> Vec<String> {
+        snapshot::clear(self, tables, scopes, is_soft)
+    }
 }
 
 /// Returns a value that fits a column as a literal of the column's type.

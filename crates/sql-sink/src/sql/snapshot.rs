@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Binding, join};
 use crate::record::{DELETED, TableName};
+use crate::sql::Dialect as _;
 use crate::types::Engine;
 
 /// Name of the table that holds the key hashes of the rows that a running snapshot has not yet
@@ -116,35 +117,28 @@ impl SnapshotKeys {
     }
 }
 
-impl Engine {
-    /// Returns the statements that remove all rows of the tables, or those that satisfy a table's
-    /// condition in `scopes`. In PostgreSQL the tables may refer to each other.
-    ///
-    /// `TRUNCATE` is not used, because it would commit in MySQL, and in PostgreSQL show an empty
-    /// table to older transactions.
-    pub(crate) fn clear(
-        self,
-        tables: &[&str],
-        scopes: &[Option<String>],
-        is_soft: bool,
-    ) -> Vec<String> {
-        let each = |(table, scope): (&&str, &Option<String>)| match (scope.as_deref(), self) {
-            _ if is_soft => format!(
-                "UPDATE {table} t SET {DELETED} = true WHERE {DELETED} IS NOT TRUE AND {}",
-                scope.as_deref().unwrap_or("TRUE")
-            ),
-            (None, _) => format!("DELETE FROM {table}"),
-            (Some(scope), Self::Postgres) => format!("DELETE FROM {table} t WHERE {scope}"),
-            (Some(scope), Self::MySql) => format!("DELETE t FROM {table} t WHERE {scope}"),
-        };
-        let statements = tables.iter().zip(scopes).map(each);
-        match (self, tables) {
-            (Self::Postgres, [_, _, ..]) => {
-                let parts =
-                    join(statements.enumerate(), ", ", |(at, sql)| format!("c{at} AS ({sql})"));
-                vec![format!("WITH {parts} SELECT")]
-            }
-            _ => statements.collect(),
+/// Implements [`Dialect::clear`](super::Dialect::clear).
+pub(super) fn clear(
+    engine: Engine,
+    tables: &[&str],
+    scopes: &[Option<String>],
+    is_soft: bool,
+) -> Vec<String> {
+    let each = |(table, scope): (&&str, &Option<String>)| match (scope.as_deref(), engine) {
+        _ if is_soft => format!(
+            "UPDATE {table} t SET {DELETED} = true WHERE {DELETED} IS NOT TRUE AND {}",
+            scope.as_deref().unwrap_or("TRUE")
+        ),
+        (None, _) => format!("DELETE FROM {table}"),
+        (Some(scope), Engine::Postgres) => format!("DELETE FROM {table} t WHERE {scope}"),
+        (Some(scope), Engine::MySql) => format!("DELETE t FROM {table} t WHERE {scope}"),
+    };
+    let statements = tables.iter().zip(scopes).map(each);
+    match (engine, tables) {
+        (Engine::Postgres, [_, _, ..]) => {
+            let parts = join(statements.enumerate(), ", ", |(at, sql)| format!("c{at} AS ({sql})"));
+            vec![format!("WITH {parts} SELECT")]
         }
+        _ => statements.collect(),
     }
 }

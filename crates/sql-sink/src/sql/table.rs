@@ -11,6 +11,7 @@ use super::{ValueList, join, literal};
 use crate::error::{Result, bad_record, code, patch, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
+use crate::sql::Dialect as _;
 use crate::types::{
     ColumnType, Engine, Limit, Origin, SqlType, Unfit, declare, fit, fit_items, is_number,
     reads_back,
@@ -67,7 +68,7 @@ impl Column {
 
     /// Returns the clause of ALTER TABLE that lets the column be NULL.
     pub(crate) fn nullable_clause(&self, engine: Engine) -> String {
-        match (engine, engine.quote(&self.name)) {
+        match (engine, engine.quoted(&self.name)) {
             (Engine::Postgres, name) => format!("ALTER {name} DROP NOT NULL"),
             (Engine::MySql, name) => {
                 let detail =
@@ -149,7 +150,7 @@ impl Binding {
             let other = written
                 .filter(|it| native.is_none_or(|own| own.0 != engine || own.1 != it.declared));
             limits.push(other.and_then(|column| Limit::of(engine, &column.declared)));
-            columns.push(written.map(|column| (engine.quote(&column.name), column.clone())));
+            columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }
         let is_key = |name: &String| {
             shape.key.iter().any(|at| columns[*at].as_ref().is_some_and(|it| it.1.name == *name))
@@ -195,7 +196,7 @@ impl Binding {
     /// Returns the quoted columns that identify a row: a unique key of the table, or else the records' key.
     pub(super) fn identity(&self, engine: Engine) -> Vec<String> {
         match self.table.keys.first() {
-            Some(key) => key.iter().map(|column| engine.quote(column)).collect(),
+            Some(key) => key.iter().map(|column| engine.quoted(column)).collect(),
             None => self.shape.key.iter().map(|at| self.quoted(*at).to_owned()).collect(),
         }
     }
@@ -337,7 +338,7 @@ fn definition(
     let is_text = matches!(ColumnType::parse(engine.into(), &declared).kind, SqlType::Text(_));
     let collation = if is_text { collation } else { "" };
     let null = if is_key && is_new_table { "NOT NULL" } else { "NULL" };
-    format!("{} {declared}{collation} {null}", engine.quote(&column.name))
+    format!("{} {declared}{collation} {null}", engine.quoted(&column.name))
 }
 
 /// Returns the statement that adds one of a shape's columns to a table.
@@ -364,7 +365,7 @@ pub(crate) fn creation(
     let typed = (0..shape.columns.len()).filter(is_typed);
     let mut parts = join(typed, ", ", |at| definition(engine, collation, shape, at, true));
     if !shape.key.is_empty() {
-        let key = join(&shape.key, ", ", |at| engine.quote(&shape.columns[*at].name));
+        let key = join(&shape.key, ", ", |at| engine.quoted(&shape.columns[*at].name));
         parts += &format!(", PRIMARY KEY ({key})");
     }
     let comment = token.map(|token| format!(" COMMENT='{MARKER}{token}'")).unwrap_or_default();
@@ -398,7 +399,7 @@ pub(crate) fn alterations(
         let is_indexed = table.keys.iter().find(|key| key.contains(&column.name));
         let key_columns = is_indexed.map_or(key_columns, Vec::len);
         let wider = wider(engine, column, &wanted.column_type, key_columns).filter(|_| widens);
-        clauses.extend(wider.map(|wider| match (engine, engine.quote(&column.name)) {
+        clauses.extend(wider.map(|wider| match (engine, engine.quoted(&column.name)) {
             (Engine::Postgres, name) => format!("ALTER COLUMN {name} TYPE {wider}"),
             (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
         }));

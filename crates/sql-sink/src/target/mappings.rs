@@ -10,7 +10,7 @@ use super::checkpoint::TABLES;
 use crate::error::{Result, code, stop};
 use crate::evolve::Mapping;
 use crate::record::TableName;
-use crate::sql::{Marker, SnapshotKeys, literal};
+use crate::sql::{Dialect as _, Marker, SnapshotKeys, literal};
 use crate::types::Engine;
 
 /// The most bytes of JSON in one row. MySQL's `text` holds 65,535.

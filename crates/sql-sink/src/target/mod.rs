@@ -9,7 +9,7 @@ mod postgres;
 mod source_check;
 
 use highwater_connector::{ConnectorError, Generation, Retry};
-use highwater_database::Address;
+use highwater_database::{Address, TextRows as Rows};
 
 pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 pub(crate) use self::cleanup::Cleanup;
@@ -22,9 +22,6 @@ use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::{Binding, Statement, Table};
 use crate::types::Engine;
-
-/// The rows of a query result as text. NULL becomes an empty string.
-type Rows = Vec<Vec<String>>;
 
 enum Session {
     Postgres(Postgres),
@@ -121,7 +118,7 @@ impl Target {
             Engine::MySql => ("information_schema.schemata", "schema_name"),
         };
         let sql = format!("SELECT 1 FROM {view} WHERE {column} = {}", crate::sql::literal(schema));
-        let create = format!("CREATE SCHEMA IF NOT EXISTS {}", self.engine().quote(schema));
+        let create = format!("CREATE SCHEMA IF NOT EXISTS {}", self.engine().quoted(schema));
         if self.query(&sql).await?.is_empty()
             && let Err(error) = self.execute(&create).await
             && !self.query(&sql).await.is_ok_and(|rows| !rows.is_empty())

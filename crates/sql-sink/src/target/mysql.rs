@@ -10,7 +10,7 @@ use super::{Rows, foreign_key_error, login_refused, not_connected, statement_err
 use crate::error::{Result, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Column, MARKER, Marker, Statement, Table, literal};
+use crate::sql::{Column, Dialect as _, MARKER, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The SQL that sets up a session. Strict mode turns truncation into an error. Zero dates and zero
@@ -42,7 +42,7 @@ impl MySql {
         owner: &str,
     ) -> Result<Self> {
         let mut connection = login.connect().await.map_err(not_connected)?;
-        let used = connection.execute(&format!("USE {}", Engine::MySql.quote(database))).await;
+        let used = connection.execute(&format!("USE {}", Engine::MySql.quoted(database))).await;
         used.map_err(classified).map_err(|error| match error.code {
             code::TABLE => login_refused(error.what),
             _ => error,
@@ -66,11 +66,7 @@ impl MySql {
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
-        let rows = self.connection.query(sql).await.map_err(classified)?;
-        Ok(rows
-            .into_iter()
-            .map(|row| row.0.into_iter().map(Option::unwrap_or_default).collect())
-            .collect())
+        self.connection.rows(sql).await.map_err(classified)
     }
 
     pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
@@ -147,7 +143,7 @@ impl MySql {
         }
         let column = |row: Vec<String>| {
             let [name, declared, nullable, expression, number] = row.try_into().ok()?;
-            let start = format!("  {} {declared}", Engine::MySql.quote(&name));
+            let start = format!("  {} {declared}", Engine::MySql.quoted(&name));
             let detail = created.text(1).lines().find_map(|line| line.strip_prefix(&start));
             let is_generated = !expression.is_empty();
             // SHOW CREATE TABLE escapes with backslashes, which this session reads as text.

@@ -3,20 +3,18 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt as _;
 use futures_util::future::maybe_done;
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
-use highwater_database::postgres::{Login, LoginError};
-use tokio::task::JoinHandle;
+use highwater_database::postgres::{Login, LoginError, Session};
+use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
 use crate::error::{Result, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Column, Marker, Statement, Table, literal};
+use crate::sql::{Column, Dialect as _, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The most prepared statements that a session keeps.
@@ -38,16 +36,9 @@ const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET Ti
     SELECT set_config('lc_monetary', 'C', false) WHERE scale(1::money::numeric) = 2";
 
 pub(super) struct Postgres {
-    client: Client,
-    socket: JoinHandle<()>,
+    session: Session,
     prepared: HashMap<String, tokio_postgres::Statement>,
     prepared_since: Instant,
-}
-
-impl Drop for Postgres {
-    fn drop(&mut self) {
-        self.socket.abort();
-    }
 }
 
 impl Postgres {
@@ -60,8 +51,8 @@ impl Postgres {
         };
         let limit = login.connect_timeout;
         let opened =
-            tokio::time::timeout(limit, login.connect(&[])).await.map_err(|_| late(limit))?;
-        let (client, socket) = opened.map_err(|error| match error {
+            tokio::time::timeout(limit, Session::open(login)).await.map_err(|_| late(limit))?;
+        let session = opened.map_err(|error| match error {
             LoginError::Transport(error) => not_connected(error),
             LoginError::Server(error) => match classified(&error) {
                 other if other.code == code::TABLE || other.what.ends_with("password missing") => {
@@ -70,9 +61,8 @@ impl Postgres {
                 other => other,
             },
         })?;
-        let socket = tokio::spawn(socket.map(drop));
         let mut session =
-            Self { client, socket, prepared: HashMap::new(), prepared_since: Instant::now() };
+            Self { session, prepared: HashMap::new(), prepared_since: Instant::now() };
         let mut setup = format!("{SESSION}; SET application_name = {}", literal(owner));
         if let Some(schemas) = &settings.schema {
             setup += &format!("; SELECT set_config('search_path', {}, false)", literal(schemas));
@@ -85,14 +75,7 @@ impl Postgres {
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
-        let messages = self.client.simple_query(sql).await.map_err(|error| classified(&error))?;
-        let row = |message| match message {
-            SimpleQueryMessage::Row(row) => {
-                Some((0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect())
-            }
-            _ => None,
-        };
-        Ok(messages.into_iter().filter_map(row).collect())
+        self.session.rows(sql).await.map_err(|error| classified(&error))
     }
 
     pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
@@ -113,8 +96,12 @@ impl Postgres {
             }
             for Statement { sql, .. } in statements.iter().filter(|it| !it.arrays.is_empty()) {
                 if !self.prepared.contains_key(sql) {
-                    let prepared =
-                        self.client.prepare(sql).await.map_err(|error| classified(&error))?;
+                    let prepared = self
+                        .session
+                        .client
+                        .prepare(sql)
+                        .await
+                        .map_err(|error| classified(&error))?;
                     self.prepared.insert(sql.clone(), prepared);
                 }
             }
@@ -137,9 +124,9 @@ impl Postgres {
     async fn execute(&self, statement: &Statement<'_>) -> Result<u64, tokio_postgres::Error> {
         if let Some(prepared) = self.prepared.get(&statement.sql) {
             let arrays = statement.arrays.iter().map(|array| array as &(dyn ToSql + Sync));
-            return self.client.execute(prepared, &arrays.collect::<Vec<_>>()).await;
+            return self.session.client.execute(prepared, &arrays.collect::<Vec<_>>()).await;
         }
-        match self.client.simple_query(&statement.sql).await?.last() {
+        match self.session.client.simple_query(&statement.sql).await?.last() {
             Some(SimpleQueryMessage::CommandComplete(count)) => Ok(*count),
             _ => Ok(0),
         }
@@ -195,7 +182,7 @@ impl Postgres {
             .into_iter()
             .filter_map(column)
             .collect();
-        let drop = format!("DROP CONSTRAINT {}", Engine::Postgres.quote(&constraint));
+        let drop = format!("DROP CONSTRAINT {}", Engine::Postgres.quoted(&constraint));
         let indexes = self.query(&KEYS.replace("$1", &oid)).await?;
         let keys =
             indexes.iter().filter_map(|row| serde_json::from_str(row.first()?).ok()).collect();

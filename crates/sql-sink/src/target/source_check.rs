@@ -9,6 +9,7 @@ use highwater_connector::{ConnectorError, Retry};
 use super::{Rows, Target};
 use crate::error::{Result, code, patch, stop};
 use crate::record::{Provenance, TableName};
+use crate::sql::Dialect as _;
 use crate::sql::literal;
 use crate::types::Engine;
 

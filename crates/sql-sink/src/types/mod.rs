@@ -11,16 +11,10 @@ mod tests;
 
 pub(crate) use declare::declare;
 pub(crate) use fit::{Unfit, fit, fit_items, is_number};
+pub(crate) use highwater_database::Engine;
 pub(crate) use limit::Limit;
 pub(crate) use parse::{ColumnType, Origin};
 pub(crate) use read_back::reads_back;
-
-/// The kind of target. MariaDB counts as MySQL.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Engine {
-    Postgres,
-    MySql,
-}
 
 /// The set of values that a column can hold. Values are text in PostgreSQL's input syntax.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -19,7 +19,7 @@ use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
 use crate::settings::{Settings, WriteMode};
-use crate::sql::{Binding, SNAPSHOT_KEYS, SnapshotKeys, Statement};
+use crate::sql::{Binding, Dialect as _, SNAPSHOT_KEYS, SnapshotKeys, Statement};
 use crate::target::{Checkpoint, Cleanup, CopyEvent, Target, is_own_table};
 use crate::types::Engine;
 

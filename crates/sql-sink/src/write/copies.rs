@@ -12,6 +12,7 @@ use super::evolution::{Mode, Subject};
 use crate::error::{Result, code, stop};
 use crate::evolve::{Mapping, Planner, set_aside};
 use crate::record::{Action, Shape, TableName};
+use crate::sql::Dialect as _;
 use crate::sql::Table;
 use crate::target::CopyEvent;
 

@@ -7,7 +7,7 @@ use super::apply::Applier;
 use super::progress::Counts;
 use crate::error::Result;
 use crate::record::{Action, Change};
-use crate::sql::{Binding, Count, Statement, Step, Verb, steps};
+use crate::sql::{Binding, Count, Dialect as _, Statement, Step, Verb, steps};
 use crate::target::{Cleanup, CopyEvent};
 use crate::types::Engine;
 
