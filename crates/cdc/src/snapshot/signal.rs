@@ -117,7 +117,10 @@ fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Ref
     }
 }
 
-fn snapshot(Data { tables, predicate, .. }: Data, check: CheckCondition) -> Result<Request, Refusal> {
+fn snapshot(
+    Data { tables, predicate, .. }: Data,
+    check: CheckCondition,
+) -> Result<Request, Refusal> {
     if tables.is_empty() {
         return Err(Refusal::Invalid("data.tables must list at least one table".to_owned()));
     }
