@@ -38,7 +38,7 @@ class Postgres(SinkTest):
         self.replicate(settings, FOLLOWED)
         self.settle()
         self.target(target or "SELECT 1")
-        self.source(source)
+        self.source(f"BEGIN; {source}; COMMIT")
 
     def test_swap_is_followed(self) -> None:
         self.migrate({}, "", "ALTER TABLE e RENAME a TO c; ALTER TABLE e RENAME b TO a; ALTER TABLE e RENAME c TO b")
