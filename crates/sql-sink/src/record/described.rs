@@ -52,9 +52,10 @@ impl Described<'_> {
             let root = identity.root.take();
             identity.root = root.map(|root| {
                 root.modified(|root| {
-                    root.identity
-                        .iter_mut()
-                        .for_each(|own| own.excluded.clone_from(&identity.excluded));
+                    if let Some(own) = &mut root.identity {
+                        own.excluded.clone_from(&identity.excluded);
+                        own.renames_parent = identity.renames_parent;
+                    }
                 })
             });
         }

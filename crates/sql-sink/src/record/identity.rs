@@ -39,6 +39,9 @@ pub(crate) struct Identity {
     /// Set in the `ddl` record of a partition whose rows arrive under the name of its partitioned
     /// table. It has the parents that the partition has left, if any.
     pub(crate) former_parents: Option<Vec<Parent>>,
+    /// Whether a `ddl` record renames a partitioned table above this one. In any other record of a
+    /// partition, the names of those tables can be older or newer than the record.
+    pub(crate) renames_parent: bool,
     /// For a partition, the same columns under the name and id of the partitioned table.
     pub(crate) root: Option<Arc<Shape>>,
     /// In such a root shape, the partition that the records come from.
@@ -94,6 +97,7 @@ impl Identity {
                 SchemaAction::PartitionDetached { parents } if had_no_columns => {
                     self.former_parents = Some(parents.clone());
                 }
+                SchemaAction::ParentRenamed { .. } => self.renames_parent = true,
                 SchemaAction::TableReplaced { id } => {
                     self.replaces = id.as_ref().map(|id| self.scoped(id))
                 }

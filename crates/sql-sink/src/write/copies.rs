@@ -210,12 +210,28 @@ impl Applier {
     /// Returns true if a new table takes the name of one that may still exist under another.
     pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
         let occupant = self.occupant(&shape.table, &identity.table_id);
+        // A new partitioned table first shows in a partition's record, which cannot say what it replaces.
+        let is_new_root = identity.partition.is_some()
+            && occupant.as_ref().is_some_and(|other| other.origin == shape.source);
         // After an offset reset, a source gives new ids to tables that have not changed.
         let is_alive =
             |other: Mapping| !other.is_dropped && other.generation == identity.generation;
         self.follows_tables(identity)
-            && identity.replaces.is_some()
+            && (identity.replaces.is_some() || is_new_root)
             && occupant.is_some_and(is_alive)
+    }
+
+    /// Returns true if a partition's record calls its partitioned table by the name of another live
+    /// table. The source reports the rename of a partitioned table later than the rows that follow it.
+    pub(super) fn gives_root_a_taken_name(
+        &self,
+        Subject { shape, identity, action, .. }: Subject<'_>,
+    ) -> bool {
+        let is_rename = identity.renames_parent && *action == Action::Alter;
+        let has_name = |other: Mapping| !other.is_dropped && other.origin == shape.source;
+        identity.partition.is_some()
+            && !is_rename
+            && self.occupant(&shape.table, &identity.table_id).is_some_and(has_name)
     }
 
     /// Frees the record's table name by renaming the copy that has it. If the table of that name is

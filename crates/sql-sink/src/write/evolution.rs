@@ -136,6 +136,16 @@ impl Applier {
                 Placement::ByName(shape.bare())
             });
         }
+        // The partitioned table stays where it is, until a record says what it is called now.
+        if self.gives_root_a_taken_name(subject)
+            && let Some(own) = stored.clone().filter(|own| !own.is_shared && !own.is_dropped)
+            && self.target.describe(&own.table).await?.is_some()
+        {
+            let shape = &shape.modified(|root| {
+                (root.table, root.source) = (own.wanted.clone(), own.origin.clone());
+            });
+            return self.follow_columns(Subject { shape, ..subject }, own).await;
+        }
         let is_aside = |mapping: &Mapping| mapping.table == mapping.aside_name();
         let mapping = match stored {
             Some(mapping) if mapping.is_shared => return Ok(by_name(subject)),

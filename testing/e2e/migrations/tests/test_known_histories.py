@@ -8,6 +8,7 @@ from testing.e2e.migrations.history import History
 from testing.e2e.migrations.runner import run
 
 START = "create_table t int short; insert t; catch_up"
+PARTITIONED = "create_partitioned p int int; create_partition v p 0; insert p"
 
 HISTORIES = {
     "a new column takes the name of a dropped one": f"""source=postgres target=postgres; {START}
@@ -15,6 +16,12 @@ HISTORIES = {
     "a partition is dropped after a row under another column name": """source=postgres target=postgres checks=rare
         create_partitioned p int int; create_partition v p 0; create_partition w p 1; insert p; insert p; catch_up
         stop_source; rename_column p a c; update p b min; rename_column p c a; drop_table v""",
+    "a partition's row follows a new table with its root's old name": f"""source=postgres target=postgres checks=rare
+        {PARTITIONED}; catch_up; stop_source; rename_table p u; create_table p int short; insert p; truncate p
+        insert u""",
+    "a new partitioned table takes the name of a renamed one": f"""source=postgres target=postgres checks=rare
+        {PARTITIONED}; catch_up; stop_source; rename_table p u; create_partitioned p int int; create_partition w p 1
+        insert p; insert u""",
 }
 
 
