@@ -288,6 +288,15 @@ impl Delivery {
         !self.follow(&mut shape, (&revision.position, self.index)).hidden.is_empty()
     }
 
+    /// Returns true if another table had a description's name after it, but before the inventory.
+    fn has_lent_name(&self, inventory: &Inventory, before: &TableDescription) -> bool {
+        let prefix = &self.tracker.header().id_prefix;
+        let holder = self.output.shared.history.newest(&before.table);
+        let other = holder.filter(|holder| holder.identity.id != before.identity.id);
+        let oid = other.and_then(|other| prefix.oid(other.identity.id.as_deref()));
+        oid.is_some_and(|oid| !self.described.is_after(oid, &inventory.visibility))
+    }
+
     fn describe_checked(
         &mut self,
         revision: &mut Revision<'_>,
@@ -297,8 +306,10 @@ impl Delivery {
         let (inventory, name) = (revision.inventory, &table.name);
         let (checked, parents) =
             (CheckedColumns::of(inventory, table), self.parents(inventory, table));
+        let has_returned = before.is_some_and(|before| self.has_lent_name(inventory, before));
         let is_current = |before: &TableDescription| {
-            before.table == name.to_string()
+            !has_returned
+                && before.table == name.to_string()
                 && before.identity.parents == parents
                 && checked.equal(before)
         };

@@ -74,3 +74,16 @@ async fn a_barrier_covers_requests_migrations_and_asynchronous_commits() {
     assert_eq!(rig.count("u", "snapshot_end"), 2);
     rig.assert_copied(statements).await;
 }
+
+#[tokio::test]
+async fn a_table_that_takes_its_name_back_without_a_row_is_announced() {
+    let schema = "create table t(id int primary key); insert into t values (1)";
+    let mut rig = streaming(schema, &[ALL_TABLES, FOLLOW]).await;
+    rig.migrate_while_stopped(
+        "alter table t rename to old;; create table t(id int primary key);; insert into t values (2);; \
+         alter table t rename to u;; alter table old rename to t",
+    )
+    .await;
+    let changes = rig.schema_changes();
+    assert!(changes.contains(&"t table_replaced".to_owned()), "{changes:?}");
+}
