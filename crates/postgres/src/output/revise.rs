@@ -244,6 +244,20 @@ impl Delivery {
         own.filter(|own| own.table == text).or_else(|| history.newest(&text))
     }
 
+    /// Returns true if consumers keep the rows of a table's partitions under this description.
+    pub(crate) fn describes_merged_root(&self, description: &TableDescription) -> bool {
+        let oid = self.tracker.header().id_prefix.oid(description.identity.id.as_deref());
+        let is_root = |state: &TableState| {
+            state.is_partitioned
+                && !state.is_output()
+                && !state.is_under_root()
+                && description.table == state.name.to_string()
+        };
+        self.output.settings.follows_ids
+            && !self.output.is_per_table()
+            && oid.and_then(|oid| self.tracker.table(oid)).is_some_and(is_root)
+    }
+
     /// Returns true if a table is the root under which consumers keep its partitions' rows.
     fn is_merged_root(&self, inventory: &Inventory, table: &Table) -> bool {
         self.output.settings.follows_ids

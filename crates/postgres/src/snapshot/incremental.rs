@@ -425,6 +425,8 @@ impl Incremental {
             delivery.warnings.raise_repeated_rows(&active.name);
         }
         let cleanup = after_last_row(&self.settings, read);
+        // Emptying a name that a partitioned table has taken would remove its partitions' rows.
+        let description = description.filter(|table| !delivery.describes_merged_root(table));
         let Some(description) = description.filter(|_| cleanup != Cleanup::Nothing) else {
             return Ok(complete(active, turn));
         };

@@ -22,6 +22,8 @@ HISTORIES = {
     "a new partitioned table takes the name of a renamed one": f"""source=postgres target=postgres checks=rare
         {PARTITIONED}; catch_up; stop_source; rename_table p u; create_partitioned p int int; create_partition w p 1
         insert p; insert u""",
+    "a partitioned table takes the name of a dropped table": f"""source=postgres target=postgres checks=rare
+        {PARTITIONED}; {START}; stop_source; drop_table t; rename_table p t""",
 }
 
 
