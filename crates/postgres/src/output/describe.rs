@@ -105,10 +105,13 @@ impl Delivery {
         let rules = &self.output.settings.options.columns;
         let Shape { oid, name, observed, origins, facts } = shape;
         observed.identity.id = Some(self.tracker.table_id(*oid));
+        let later_names = origins.iter().flat_map(|origin| &origin.later_names);
+        let names = observed.columns.iter().map(|column| &column.name).chain(later_names);
+        let column_names: Vec<&str> = names.map(String::as_str).collect();
         let table = SourceTable {
             table: &name.to_string(),
             names: &rule_names(name, &facts.lineage.ancestors),
-            related: &restricting(rules, &facts.lineage, &observed.columns),
+            related: &restricting(rules, &facts.lineage, &column_names),
             identity: &observed.identity,
             columns: origins,
         };

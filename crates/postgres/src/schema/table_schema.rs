@@ -127,7 +127,9 @@ impl Table {
         let Definition { name, description, relation, facts, rules } = definition;
         let (name, modes) = (name.clone(), settings.modes.as_ref());
         let names = rule_names(&name, &facts.lineage.ancestors);
-        let related = restricting(rules, &facts.lineage, &description.columns);
+        let column_names: Vec<&str> =
+            description.columns.iter().map(|column| column.name.as_str()).collect();
+        let related = restricting(rules, &facts.lineage, &column_names);
         let column = |described: &Column| {
             let mut column = match modes {
                 Some(_) => typed(&name, described, facts, settings.types),
@@ -209,13 +211,9 @@ impl Table {
 }
 
 /// Returns the inherited and related tables that have a rule for one of these columns.
-pub(crate) fn restricting(
-    rules: &ColumnRules,
-    lineage: &Lineage,
-    columns: &[Column],
-) -> Vec<String> {
+pub(crate) fn restricting(rules: &ColumnRules, lineage: &Lineage, columns: &[&str]) -> Vec<String> {
     let names = lineage.inherited.values().chain(&lineage.related).map(TableName::plain);
-    names.filter(|name| rules.restricts(name, columns.iter().map(|it| it.name.as_str()))).collect()
+    names.filter(|name| rules.restricts(name, columns.iter().copied())).collect()
 }
 
 /// Returns the key that `message.key.columns` chooses for the nearest of a table's `names`, unless it

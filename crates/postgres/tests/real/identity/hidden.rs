@@ -80,7 +80,11 @@ async fn a_table_that_is_excluded_by_its_exact_name_stays_excluded_after_a_renam
 
 #[tokio::test]
 async fn a_rule_that_is_updated_after_a_rename_covers_the_earlier_changes() {
-    for (rename, rule) in [("ssn to x", "public.t.x"), ("to u", "public.u.ssn")] {
+    for (rename, rule) in [
+        ("ssn to x", "public.t.x"),
+        ("to u", "public.u.ssn"),
+        ("ssn to x;; alter table t rename to u", "public.u.x"),
+    ] {
         let mut rig = streaming(TABLE, &[EXCLUDED]).await;
         rig.stopped().await;
         let statements = format!("update t set ssn = 'secret-2';; alter table t rename {rename}");
