@@ -221,15 +221,34 @@ impl Definition {
         let common: Vec<&Column> =
             prior.visible().filter(|column| self.position(&column.name).is_some()).collect();
         let mut common = common.into_iter();
+        let suspects = self.may_be_restricted(prior);
         for column in self.columns.iter_mut().filter(|column| !column.is_hidden) {
             let kept = prior.position(&column.name).and_then(|_| common.next());
             let kept = kept.filter(|old| is_same_name(&old.name, &column.name));
+            let kept = kept.filter(|_| !suspects.contains(&column.name));
             let id = kept.and_then(|old| old.id.clone());
             column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
         }
         let id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
         let Self { columns, key, has_prefix_key, row_end, is_untraced, .. } = self;
         Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }.linked()
+    }
+
+    /// Returns the columns that may be a restricted column of `prior` whose name is gone. Drops move
+    /// such a column to the left, and a rename can give it the name of a dropped one (rule R10).
+    fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
+        let drops = prior.visible().count().saturating_sub(self.visible().count());
+        let mut suspects = Vec::new();
+        for (index, old) in prior.visible().enumerate() {
+            let is_restricted = old.id.as_ref().is_some_and(|id| prior.restricted.contains(id));
+            if is_restricted && self.position(&old.name).is_none() {
+                let near = self.visible().take(index + 1).skip(index.saturating_sub(drops));
+                suspects.extend(near.map(|column| column.name.clone()));
+            }
+        }
+        // Keys are written to the log, so withholding one would stop the task.
+        suspects.retain(|name| !self.key.contains(name));
+        suspects
     }
 
     /// Replaces the names among the inputs of generated columns with ids, and removes other words.
@@ -385,5 +404,15 @@ pub(super) mod tests {
         let adopted =
             table("k INT, n INT, b INT, a INT").adopt(&table("k INT, a INT, b INT"), "here");
         assert_eq!(shown(&adopted), "k=k n=new b=new a=new");
+    }
+
+    #[test]
+    fn a_column_that_may_be_a_vanished_restricted_one_gets_a_new_id() {
+        let mut prior = table("k INT, a INT, b INT, s INT, c INT");
+        let adopted = |columns: &str, prior: &Definition| shown(&table(columns).adopt(prior, ""));
+        assert_eq!(adopted("k INT, a INT, b INT, c INT", &prior), "k=k a=a b=b c=c");
+        prior.restricted.push("s".to_owned());
+        assert_eq!(adopted("k INT, a INT, b INT, c INT", &prior), "k=k a=a b=new c=new");
+        assert_eq!(adopted("k INT, a INT, b INT, x INT, c INT", &prior), "k=k a=a b=b x=new c=c");
     }
 }

@@ -285,6 +285,9 @@ pub struct Definition {
     /// the stream has reached their present names, which a new rule may match.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) withheld: Vec<String>,
+    /// The ids of the columns that a rule excludes or masks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) restricted: Vec<String>,
     /// The name whose column rules still apply to a table that another table replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,

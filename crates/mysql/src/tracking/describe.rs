@@ -80,8 +80,11 @@ impl Tracker {
             let shape = Self::newest_shape(cx, name, definition);
             let is_hidden =
                 |index: &usize| shape.columns[*index].is_excluded || shape.hides(*index);
-            for index in (0..shape.columns.len()).filter(is_hidden).collect::<Vec<_>>() {
+            let hidden: Vec<usize> = (0..shape.columns.len()).filter(is_hidden).collect();
+            definition.restricted.clear();
+            for index in hidden {
                 definition.columns[index].default = None;
+                definition.restricted.extend(definition.columns[index].id.clone());
             }
         }
         self.maps.forget(name);

@@ -167,5 +167,7 @@ pub(crate) fn described_columns(description: &TableDescription) -> Definition {
             columns.insert(position.min(columns.len()), column(&hidden.id, &hidden.name));
         }
     }
-    Definition { id: description.identity.id.clone(), columns, ..Definition::default() }
+    let restricted =
+        description.identity.hidden.iter().filter_map(|hidden| hidden.id.clone()).collect();
+    Definition { id: description.identity.id.clone(), columns, restricted, ..Definition::default() }
 }

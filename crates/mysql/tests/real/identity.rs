@@ -295,6 +295,20 @@ async fn hidden_values_stay_hidden_in_other_tables_and_under_a_rewritten_rule() 
     assert!(!log_contains(&pipeline, "secret"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_column_stays_hidden_under_the_name_of_a_column_that_was_dropped_unlogged() {
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, note TEXT, card TEXT); \
+                 INSERT INTO t VALUES (1, 'open', 'secret')";
+    let settings = [("column.exclude.list", "$DB.t.card")];
+    let mut pipeline = Pipeline::started(Server::shared(true), setup, &settings).await;
+    let statements = "SET sql_log_bin = 0; ALTER TABLE t DROP note; \
+                      ALTER TABLE t RENAME COLUMN card TO note; SET sql_log_bin = 1; \
+                      INSERT INTO t VALUES (2, 'secret')";
+    during_a_stop(&mut pipeline, statements).await;
+    pipeline.assert_copied("t", &["id"]);
+    assert!(!log_contains(&pipeline, "secret"));
+}
+
 /// Removes the fields that release 0.2.0 does not write.
 fn without_ids(value: &mut Value) {
     if let Some(object) = value.as_object_mut() {
