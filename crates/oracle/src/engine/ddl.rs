@@ -25,6 +25,7 @@ impl<O: RecordOutput> Engine<O> {
     /// Reads the layouts of tables that became captured since the last step.
     pub(super) fn meet_tables(&mut self) -> Result<(), Stopped> {
         let changes = self.miner.take_table_changes();
+        self.follow_objects();
         for table in &changes.added {
             if self.layouts.current(table).is_none() {
                 let position = self.safe();
@@ -34,6 +35,17 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.say_tables(&changes);
         Ok(())
+    }
+
+    /// Keeps the columns hidden of tables whose rows arrive under a new name before the rename does.
+    pub(super) fn follow_objects(&mut self) {
+        for version in self.layouts.follow_objects(self.miner.objects().table_numbers()) {
+            self.delivery.forget(&version.table);
+            self.withholding.forget(&version.table);
+            for warning in self.layouts.hiding_warnings(&version) {
+                self.warn_until_restart(warning);
+            }
+        }
     }
 
     /// Reads a table's layout from the dictionary and emits its description immediately. Waiting is

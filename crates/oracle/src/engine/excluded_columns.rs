@@ -34,6 +34,11 @@ impl ColumnRedactor {
         Self { filter, quoting, captured: HashMap::new() }
     }
 
+    /// Forgets the captured columns of a table's versions.
+    pub(super) fn forget(&mut self, table: &TableName) {
+        self.captured.retain(|(known, _), _| **known != *table);
+    }
+
     /// Rewrites a change's SQL if its table has excluded or masked columns.
     pub(super) fn apply(
         &mut self,

@@ -130,6 +130,7 @@ impl<O: RecordOutput> Engine<O> {
 
     fn meet_captured(&mut self, position: &RecordPosition) -> Result<(), Stopped> {
         self.miner.take_table_changes();
+        self.follow_objects();
         for table in self.miner.objects().tables() {
             self.meet(&table, position)?;
         }

@@ -176,6 +176,15 @@ impl CapturedObjects {
         self.names()
     }
 
+    /// Returns each captured table's own object number, which is lower than those of its partitions.
+    pub(crate) fn table_numbers(&self) -> BTreeMap<Arc<TableName>, u64> {
+        let mut numbers = BTreeMap::new();
+        for (id, table) in &self.tables {
+            numbers.entry(Arc::clone(table)).or_insert(id.number);
+        }
+        numbers
+    }
+
     /// Returns a row's table: that of its object, or else the one that the row names. Rows of a
     /// segment that has since been dropped have no name.
     pub fn table_of(&self, row: &RedoRow) -> Option<Arc<TableName>> {

@@ -97,7 +97,10 @@ impl Layouts {
             DdlClass::NoChange => return Ok(Effect::Seen),
             DdlClass::Truncate => return Ok(Effect::Truncated),
             DdlClass::Partition => return Ok(Effect::Kept),
-            DdlClass::Drop => return Ok(self.forget(ddl.table, None)),
+            DdlClass::Drop => {
+                self.renamed.remove(ddl.table);
+                return Ok(self.forget(ddl.table, None));
+            }
             DdlClass::Rename { to } => {
                 let to = to.beside(ddl.table);
                 self.note_rename(ddl.table, &to);
@@ -123,21 +126,25 @@ impl Layouts {
                 if let Some(replaced) = versions.all().last().filter(|_| renamed.is_some()) {
                     version.replace(replaced, &self.is_excluded);
                 }
-                Ok(Effect::Next { version: versions.push(version), is_new: true })
+                Ok(Effect::Next { version: self.push(version), is_new: true })
             }
             (Decision::Known(version), _) => {
                 versions.set_current(Some(Arc::clone(&version)));
                 Ok(Effect::Next { version, is_new: false })
             }
             (Decision::Nothing, _) => Ok(Effect::Kept),
-            (Decision::Forget | Decision::Next { .. }, _) => Ok(self.forget(ddl.table, None)),
+            (Decision::Forget | Decision::Next { .. }, _) => {
+                // The dictionary lacks this name, so a later statement may rename the table again.
+                self.renamed.extend(renamed.map(|last| (ddl.table.clone(), last)));
+                Ok(self.forget(ddl.table, None))
+            }
         }
     }
 
     /// Remembers that a table has a new name, so that its ids and hidden columns can follow it. The
     /// old name need not be captured.
     pub(crate) fn note_rename(&mut self, from: &TableName, to: &TableName) {
-        let last = self.current(from).cloned().or_else(|| self.renamed.remove(from));
+        let last = self.renamed.remove(from).or_else(|| self.current(from).cloned());
         // A table in the recycle bin is dropped.
         self.renamed.extend(last.filter(|_| !to.is_recycled()).map(|last| (to.clone(), last)));
     }

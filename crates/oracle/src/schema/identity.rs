@@ -19,6 +19,9 @@ use crate::TableName;
 pub struct Identity {
     pub(crate) table: Option<String>,
     pub(crate) revision: u32,
+    /// The table's object number, which survives a rename.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) object: Option<u64>,
     /// The columns, by name.
     pub(crate) columns: BTreeMap<String, ColumnIdentity>,
     /// The ids of the columns whose drop a statement has proved.
@@ -153,6 +156,7 @@ impl LayoutVersion {
         self.identity = Identity {
             table: before.identity.table.clone(),
             revision: before.identity.revision.saturating_add(1),
+            object: None,
             columns: std::mem::take(&mut self.identity.columns),
             is_unproven: has_vanished && !new.is_empty(),
             dropped,
@@ -170,6 +174,16 @@ impl LayoutVersion {
             if self.column(&old.name).is_none() {
                 self.withhold(successor.as_slice(), &hidden);
             }
+        }
+    }
+
+    /// Hides each column whose name another version hides.
+    pub(crate) fn hide_namesakes(&mut self, other: &Self, hides: &IsExcluded) {
+        for column in &other.columns {
+            let own = self.hidden_names(&column.name, hides);
+            let mut hidden = other.hidden_names(&column.name, hides);
+            hidden.retain(|name| !own.contains(name));
+            self.hide(&column.name, &hidden);
         }
     }
 

@@ -13,6 +13,7 @@ pub mod ddl_objects;
 pub mod ddl_words;
 mod identity;
 pub mod key;
+mod object_history;
 #[cfg(test)]
 mod sample;
 pub mod start;

@@ -40,6 +40,7 @@ impl Layouts {
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
         for mut version in stored {
             version.adopt_ids();
+            self.objects.restore(&version);
             let is_useful =
                 version.began_by(resume) || self.rules.allow(&version.table, &version.key);
             let versions = self.tables.entry(version.table.clone()).or_default();
@@ -78,10 +79,12 @@ impl Layouts {
                 LastDdl::LongAgo => resume.scn,
             };
             let mut version = first(versions, layout, key, from, true);
-            let before = self.renamed.get(&version.table).or(versions.all().last());
-            let before = before.map_or(Predecessor::None, |before| Predecessor::Other(before));
-            version.identify(before, &ColumnEdit::None, &self.is_excluded);
-            return Ok(Some(versions.push(version)));
+            version.identify(Predecessor::None, &ColumnEdit::None, &self.is_excluded);
+            for before in self.renamed.get(&version.table).into_iter().chain(versions.all().last())
+            {
+                version.replace(before, &self.is_excluded);
+            }
+            return Ok(Some(self.push(version)));
         };
         if current.fits(&layout, &key) {
             return Ok(None);
@@ -92,7 +95,7 @@ impl Layouts {
             LayoutDecision::Adopt => {
                 let mut version = first(versions, layout, key, resume.scn, !is_ahead);
                 version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
-                Ok(Some(versions.push(version)))
+                Ok(Some(self.push(version)))
             }
             LayoutDecision::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),
         }

@@ -8,6 +8,7 @@ use highwater_connector::CONNECTOR_NAME;
 
 use super::identity::Identity;
 use super::key::{Key, KeyRules, KeySource};
+use super::object_history::ObjectHistory;
 use crate::{
     Code, ColumnLayout, Cursor, Marks, OracleError, RedoPoint, Scn, SupplementalLogging,
     TableLayout, TableName,
@@ -116,6 +117,14 @@ impl TableVersions {
         self.current = version;
     }
 
+    /// Replaces the current version with an amended one that has the same number.
+    pub(crate) fn amend(&mut self, version: &Arc<LayoutVersion>) {
+        let known = self.all.iter_mut().chain(&mut self.current);
+        for known in known.filter(|known| known.number == version.number) {
+            *known = Arc::clone(version);
+        }
+    }
+
     /// Returns the version in effect at the cursor, or else the oldest.
     pub(crate) fn held_at(&self, resume: &Cursor) -> Option<&Arc<LayoutVersion>> {
         let held = self.all.iter().rev().find(|version| version.began_by(resume));
@@ -140,6 +149,7 @@ pub struct Layouts {
     pub(crate) tables: BTreeMap<TableName, TableVersions>,
     /// The last version of each renamed table, by its new name, until that name has a version.
     pub(crate) renamed: BTreeMap<TableName, Arc<LayoutVersion>>,
+    pub(super) objects: ObjectHistory,
 }
 
 impl fmt::Debug for Layouts {
@@ -151,7 +161,13 @@ impl fmt::Debug for Layouts {
 impl Layouts {
     /// Creates an empty set of layouts, whose keys are chosen by `rules`.
     pub fn new(rules: KeyRules, is_excluded: IsExcluded) -> Self {
-        Self { rules, is_excluded, tables: BTreeMap::new(), renamed: BTreeMap::new() }
+        Self {
+            rules,
+            is_excluded,
+            tables: BTreeMap::new(),
+            renamed: BTreeMap::new(),
+            objects: ObjectHistory::default(),
+        }
     }
 
     /// Returns a table's current version, or `None` if the table is not captured or was dropped.

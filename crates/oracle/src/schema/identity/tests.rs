@@ -3,7 +3,7 @@ use std::sync::Arc;
 use highwater_cdc::schema::{Dialect, SchemaChange};
 
 use crate::schema::sample::{self, cursor, point};
-use crate::schema::{Ddl, KeyRules, LayoutVersion, Layouts, classify};
+use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, classify};
 use crate::{TableLayout, TableName};
 
 /// Starts from a table `HR.T (ID, A, SSN)` that release 0.2.0 stored, whose `SSN` is excluded.
@@ -36,8 +36,8 @@ impl Migration {
             migration.layouts.apply(&ddl, Some(layout)).unwrap();
         };
         apply(self, &class);
-        if let crate::schema::DdlClass::Rename { to } = class {
-            (self.table, class) = (to.beside(&self.table), crate::schema::DdlClass::Create);
+        if let DdlClass::Rename { to } = class {
+            (self.table, class) = (to.beside(&self.table), DdlClass::Create);
             apply(self, &class);
         }
         let [before, after] =
@@ -52,6 +52,49 @@ impl Migration {
         let version = self.current();
         let names = version.columns.iter().map(|column| column.name.clone());
         names.filter(|name| !self.layouts.withholds(&version, name)).collect()
+    }
+}
+
+fn named(table: &str) -> TableName {
+    TableName { table: table.to_owned(), ..sample::table() }
+}
+
+fn layout_of(table: &str, columns: &[&str]) -> TableLayout {
+    TableLayout { name: named(table), ..sample::layout(columns) }
+}
+
+/// Methods for histories with several tables. Unless stated otherwise, each has `(ID, A, SSN)`.
+impl Migration {
+    /// Applies a rename between captured names. `is_present` says if the dictionary has the new one.
+    fn rename(&mut self, from: &str, to: &str, is_present: bool) {
+        self.scn += 100;
+        let sql = &format!("RENAME {from} TO {to}");
+        let (at, table, class) = (point(1, self.scn, self.scn), &named(from), &classify(sql));
+        let ddl = Ddl { at, time_us: 0, table, class, sql };
+        self.layouts.apply(&ddl, None).unwrap();
+        self.table = named(to);
+        let layout = is_present.then(|| layout_of(to, &["ID", "A", "SSN"]));
+        let created = Ddl { table: &self.table, class: &DdlClass::Create, ..ddl };
+        self.layouts.apply(&created, layout).unwrap();
+    }
+
+    /// Reads a table from the dictionary, at a position that was set by hand.
+    fn meet(&mut self, layout: TableLayout, last_ddl: LastDdl) {
+        self.table = layout.name.clone();
+        self.layouts.begin(layout, last_ddl, &cursor(self.scn, None)).unwrap();
+    }
+
+    /// Numbers the tables' objects in this order, and returns how many versions hide more.
+    fn list_objects(&mut self, tables: &[&str]) -> usize {
+        let numbers = tables.iter().map(|table| Arc::new(named(table))).zip(1..);
+        self.layouts.follow_objects(numbers.collect()).len()
+    }
+
+    fn restart(&mut self) {
+        let stored = self.layouts.tables.values().flat_map(|versions| versions.all().iter());
+        let stored = stored.map(|version| version.description(("", 0), |_| false));
+        self.layouts =
+            restored(stored.map(|stored| LayoutVersion::read(&stored).unwrap()).collect());
     }
 }
 
@@ -105,4 +148,51 @@ fn a_swap_of_names_that_the_dictionary_already_shows_hides_both_columns() {
     let mut migration = Migration::new();
     migration.run("ALTER TABLE hr.t RENAME COLUMN a TO tmp", &["ID", "SSN", "A"]);
     assert_eq!(migration.visible(), ["ID"]);
+}
+
+#[test]
+fn an_exclusion_passes_through_a_name_that_the_dictionary_has_lost() {
+    let mut chain = Migration::new();
+    chain.rename("T", "U", false);
+    chain.rename("U", "V", true);
+    assert_eq!(chain.visible(), ["ID", "A"]);
+
+    let mut swap = Migration::new();
+    swap.meet(layout_of("B", &["ID", "A", "SSN"]), LastDdl::LongAgo);
+    swap.rename("T", "TMP", false);
+    swap.rename("B", "T", true);
+    swap.rename("TMP", "B", true);
+    assert_eq!(swap.visible(), ["ID", "A"]);
+}
+
+#[test]
+fn an_exclusion_follows_its_object_across_a_restart_between_renames() {
+    for is_met_first in [false, true] {
+        let mut migration = Migration::new();
+        migration.list_objects(&["T"]);
+        migration.rename("T", "U", false);
+        migration.restart();
+        migration.list_objects(&["V", "UNRELATED"]);
+        if is_met_first {
+            migration.meet(layout_of("V", &["ID", "A", "SSN"]), LastDdl::LongAgo);
+            assert_eq!(migration.visible(), ["ID", "A"]);
+        }
+        migration.rename("U", "V", true);
+        assert_eq!(migration.visible(), ["ID", "A"]);
+        migration.meet(layout_of("UNRELATED", &["ID", "SSN"]), LastDdl::LongAgo);
+        assert_eq!(migration.visible(), ["ID", "SSN"]);
+    }
+}
+
+#[test]
+fn an_exclusion_follows_its_object_before_a_swap_of_tables_is_read() {
+    let mut migration = Migration::new();
+    assert_eq!(migration.list_objects(&["T", "B"]), 0);
+    migration.meet(layout_of("B", &["ID", "A", "SSN"]), LastDdl::LongAgo);
+    migration.restart();
+    assert_eq!(migration.list_objects(&["T", "B"]), 0);
+    assert_eq!(migration.visible(), ["ID", "A", "SSN"]);
+    assert_eq!(migration.list_objects(&["B", "T"]), 1);
+    assert_eq!(migration.visible(), ["ID", "A"]);
+    assert_eq!(migration.list_objects(&["B", "T"]), 0);
 }
