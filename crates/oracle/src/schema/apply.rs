@@ -123,6 +123,9 @@ impl Layouts {
                 let mut version = next(versions, ddl, layout, key, is_exact);
                 let before = predecessor(versions, ddl, renamed.as_deref());
                 version.identify(before, &edit, &self.is_excluded);
+                if let Some(current) = versions.current().filter(|_| versions.may_have_skipped) {
+                    version.distrust_names(current, &self.is_excluded);
+                }
                 if let Some(replaced) = versions.all().last().filter(|_| renamed.is_some()) {
                     version.replace(replaced, &self.is_excluded);
                 }

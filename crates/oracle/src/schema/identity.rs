@@ -92,7 +92,7 @@ impl LayoutVersion {
         edit: &ColumnEdit,
         hides: &IsExcluded,
     ) {
-        let origin = format!("{}/{}/{}", self.table.described(), self.number, self.from);
+        let origin = self.origin();
         let own =
             |name: &String| ColumnIdentity { id: new_id(&[&origin, name]), hidden_as: Vec::new() };
         let names = self.columns.iter().map(|column| &column.name);
@@ -164,17 +164,51 @@ impl LayoutVersion {
         };
     }
 
-    /// Hides by name what a replaced table hid. A new name where a hidden one is missing is withheld.
+    /// Hides by name what a replaced table hid. If a hidden name is missing, all new ones are withheld.
     pub(crate) fn replace(&mut self, before: &Self, hides: &IsExcluded) {
-        for (index, old) in before.columns.iter().enumerate() {
+        let names = self.columns.iter().map(|column| column.name.clone());
+        let new: Vec<String> = names.filter(|name| before.column(name).is_none()).collect();
+        for old in &before.columns {
             let hidden = before.hidden_names(&old.name, hides);
             self.hide(&old.name, &hidden);
-            let successor = self.columns.get(index).map(|column| column.name.clone());
-            let successor = successor.filter(|name| before.column(name).is_none());
             if self.column(&old.name).is_none() {
-                self.withhold(successor.as_slice(), &hidden);
+                self.withhold(&new, &hidden);
             }
         }
+    }
+
+    /// Withholds the columns that a vanished hidden one may have become, and gives them new ids. It
+    /// applies after skipped statements, which may have passed an existing name to that column.
+    pub(crate) fn distrust_names(&mut self, before: &Self, hides: &IsExcluded) {
+        for (index, old) in before.columns.iter().enumerate() {
+            let hidden = before.hidden_names(&old.name, hides);
+            let is_lost = hidden.iter().any(|name| self.identity.lost.contains(name));
+            if !is_lost || self.column(&old.name).is_some() {
+                continue;
+            }
+            // A column never moves to a later position, and a rename keeps its type.
+            let suspects = self.columns.iter().take(index + 1).filter(|column| {
+                let stays_key = [before, &*self]
+                    .iter()
+                    .all(|version| version.key.columns.contains(&column.name));
+                let is_unchanged = before.column(&column.name) == Some(*column);
+                !stays_key && (!is_unchanged || column.type_name == old.type_name)
+            });
+            let suspects: Vec<String> = suspects.map(|column| column.name.clone()).collect();
+            self.withhold(&suspects, &hidden);
+            let origin = self.origin();
+            for name in &suspects {
+                if let Some(own) = self.identity.columns.get_mut(name) {
+                    own.id = new_id(&[&origin, name]);
+                    self.identity.is_unproven = true;
+                }
+            }
+        }
+    }
+
+    /// Returns the text from which this version's new ids are derived.
+    fn origin(&self) -> String {
+        format!("{}/{}/{}", self.table.described(), self.number, self.from)
     }
 
     /// Hides each column whose name another version hides.

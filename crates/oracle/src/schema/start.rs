@@ -91,10 +91,14 @@ impl Layouts {
         }
         let is_allowed = rules.allow(&layout.name, &current.key);
         match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
-            LayoutDecision::Keep => Ok(None),
+            LayoutDecision::Keep => {
+                versions.may_have_skipped |= resume.marks == Marks::None;
+                Ok(None)
+            }
             LayoutDecision::Adopt => {
                 let mut version = first(versions, layout, key, resume.scn, !is_ahead);
                 version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
+                version.distrust_names(current, &self.is_excluded);
                 Ok(Some(self.push(version)))
             }
             LayoutDecision::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),

@@ -75,6 +75,8 @@ pub(crate) struct TableVersions {
     current: Option<Arc<LayoutVersion>>,
     /// The highest version number ever assigned.
     last_number: u32,
+    /// Whether a position that was set by hand may have skipped DDL after the current version.
+    pub(super) may_have_skipped: bool,
 }
 
 impl TableVersions {
@@ -110,6 +112,7 @@ impl TableVersions {
         let version = Arc::new(version);
         self.all.push(Arc::clone(&version));
         self.current = Some(Arc::clone(&version));
+        self.may_have_skipped = false;
         version
     }
 

@@ -4,7 +4,7 @@ use highwater_cdc::schema::{Dialect, SchemaChange};
 
 use crate::schema::sample::{self, cursor, point};
 use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, classify};
-use crate::{TableLayout, TableName};
+use crate::{Scn, TableLayout, TableName};
 
 /// Starts from a table `HR.T (ID, A, SSN)` that release 0.2.0 stored, whose `SSN` is excluded.
 struct Migration {
@@ -195,4 +195,49 @@ fn an_exclusion_follows_its_object_before_a_swap_of_tables_is_read() {
     assert_eq!(migration.list_objects(&["B", "T"]), 1);
     assert_eq!(migration.visible(), ["ID", "A"]);
     assert_eq!(migration.list_objects(&["B", "T"]), 0);
+}
+
+#[test]
+fn skipped_ddl_withholds_an_old_name_that_a_hidden_column_may_have_taken() {
+    // The statements `DROP COLUMN a` and `RENAME COLUMN ssn TO a` were skipped.
+    let mut migration = Migration::new();
+    let before = migration.current();
+    migration.meet(layout_of("T", &["ID", "A"]), LastDdl::LongAgo);
+    let after = migration.current();
+    assert_eq!(migration.visible(), ["ID"]);
+    assert_ne!(after.identity.columns["A"].id, before.identity.columns["A"].id);
+    assert!(after.identity.is_unproven);
+    assert!(migration.layouts.hiding_warnings(&after)[0].contains("HR.T.A stays hidden"));
+
+    let mut with_later_ddl = Migration::new();
+    with_later_ddl.meet(layout_of("T", &["ID", "A", "B"]), LastDdl::At(Scn(200)));
+    with_later_ddl.run("ALTER TABLE hr.t ADD (b NUMBER)", &["ID", "A", "B"]);
+    assert_eq!(with_later_ddl.visible(), ["ID"]);
+}
+
+#[test]
+fn skipped_ddl_withholds_no_column_that_cannot_be_the_hidden_one() {
+    let mut migration = Migration::new();
+    migration.meet(layout_of("T", &["ID", "A", "SSN", "B"]), LastDdl::LongAgo);
+    assert_eq!(migration.visible(), ["ID", "A", "B"]);
+    migration.meet(layout_of("T", &["ID", "SSN", "B"]), LastDdl::LongAgo);
+    assert_eq!(migration.visible(), ["ID", "B"]);
+
+    let mut migration = Migration::new();
+    let mut layout = layout_of("T", &["ID", "A", "SSN"]);
+    "DATE".clone_into(&mut layout.columns[1].type_name);
+    migration.meet(layout.clone(), LastDdl::LongAgo);
+    layout.columns.pop();
+    migration.meet(layout, LastDdl::LongAgo);
+    assert_eq!(migration.visible(), ["ID", "A"]);
+}
+
+#[test]
+fn a_rebuilt_table_without_the_hidden_name_has_its_new_names_withheld() {
+    for columns in [&["ID", "TAX"][..], &["ID", "TAX", "A"], &["ID", "A", "B", "TAX"]] {
+        let mut migration = Migration::new();
+        migration.run("CREATE TABLE hr.t AS SELECT * FROM hr.copy", columns);
+        assert!(migration.visible().iter().all(|name| name == "ID" || name == "A"), "{columns:?}");
+        assert!(!migration.layouts.hiding_warnings(&migration.current()).is_empty());
+    }
 }
