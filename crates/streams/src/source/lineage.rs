@@ -43,8 +43,12 @@ struct Version {
     description: Arc<TableDescription>,
     /// The names that the table and its parents have had.
     tables: Names,
-    /// One entry for each column of the description.
-    columns: Vec<FormerNames>,
+    /// The table's columns, including those that the source excludes.
+    columns: Vec<Column>,
+    /// One entry for each of `columns`.
+    former: Vec<FormerNames>,
+    /// The names of the columns that vanished without a proved drop, by id. They may return.
+    departed: BTreeMap<String, Names>,
 }
 
 /// The relation of a description to an earlier one.
@@ -80,11 +84,8 @@ impl Lineage {
                 self.parent_names.entry(id.clone()).or_default().insert(parent.table.clone());
             }
         }
-        let mut version = Version {
-            tables: self.parent_aliases(&description).chain([name.clone()]).collect(),
-            columns: vec![FormerNames::default(); description.columns.len()],
-            description,
-        };
+        let tables = self.parent_aliases(&description).chain([name.clone()]).collect();
+        let mut version = Version::new(description, tables);
         let own = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
         let named = self.newest_by_name.get(&name);
         let lacks_id = |earlier: &&Arc<Version>| earlier.description.identity.id.is_none();
@@ -182,10 +183,10 @@ impl Lineage {
         let newest =
             identified.and_then(|table| self.newest_by_id.get(table.identity.id.as_ref()?));
         aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
-        for (column, former) in version.each_column() {
-            let is_free =
-                |old: &&String| description.columns.iter().all(|other| other.name != **old);
-            let free = former.proved.iter().filter(is_free);
+        let is_listed = |name: &str| description.columns.iter().any(|other| other.name == name);
+        for (column, former) in version.each_column().filter(|(column, _)| is_listed(&column.name))
+        {
+            let free = former.proved.iter().filter(|old| !is_listed(old));
             aliases.renamed.extend(free.map(|old| (old.clone(), column.name.clone())));
             let mut names: Names = former.all().collect();
             let id = identified.and_then(|table| {
@@ -223,8 +224,26 @@ pub(crate) struct DescribedTable {
 }
 
 impl Version {
+    fn new(description: Arc<TableDescription>, tables: Names) -> Self {
+        let mut columns = description.columns.clone();
+        let mut former = vec![FormerNames::default(); columns.len()];
+        let excluded = description.identity.hidden.iter().filter(|hidden| hidden.is_excluded);
+        let excluded: BTreeMap<_, _> =
+            excluded.filter_map(|hidden| Some((hidden.position?, hidden))).collect();
+        for (position, hidden) in excluded {
+            let index = position.min(columns.len());
+            let column =
+                Column { id: hidden.id.clone(), name: hidden.name.clone(), ..Column::default() };
+            let names = hidden.matched.iter().chain(&hidden.unlisted);
+            let possible = names.map(|name| name.column.clone()).collect();
+            columns.insert(index, column);
+            former.insert(index, FormerNames { possible, ..FormerNames::default() });
+        }
+        Self { description, tables, columns, former, departed: BTreeMap::new() }
+    }
+
     fn each_column(&self) -> impl Iterator<Item = (&Column, &FormerNames)> {
-        self.description.columns.iter().zip(&self.columns)
+        self.columns.iter().zip(&self.former)
     }
 
     /// Adds the names of an earlier description, and of the columns that each column is or may be.
@@ -234,27 +253,29 @@ impl Version {
         }
         let (old, new) = (&earlier.description, &self.description);
         let origins: Vec<Option<usize>> =
-            (0..new.columns.len()).map(|index| origin(old, new, index, relation)).collect();
+            (0..self.columns.len()).map(|index| origin(earlier, self, index, relation)).collect();
         let is_accounted_for = |index: usize, column: &Column| {
-            let is_gone = |id: &String| {
-                let mut hidden =
-                    new.identity.hidden.iter().filter(|hidden| hidden.position.is_some());
-                new.identity.dropped_columns.contains(id)
-                    || hidden.any(|hidden| hidden.id == column.id)
-            };
+            let is_gone = |id: &String| new.identity.dropped_columns.contains(id);
             origins.contains(&Some(index))
                 || relation == Relation::SameTable && column.id.as_ref().is_some_and(is_gone)
         };
+        if relation != Relation::Replaced {
+            self.departed.extend(earlier.departed.clone());
+        }
         let mut vanished = Names::new();
         // A table that follows a dropped one is often unrelated, and ids from 0.2.0 prove nothing.
         if relation != Relation::SameTree && !old.identity.is_dropped && new.identity.id.is_some() {
             for (index, (column, former)) in earlier.each_column().enumerate() {
                 if !is_accounted_for(index, column) {
-                    vanished.extend(former.all().chain([column.name.clone()]));
+                    let names: Names = former.all().chain([column.name.clone()]).collect();
+                    vanished.extend(names.iter().cloned());
+                    self.departed.extend(column.id.clone().map(|id| (id, names)));
                 }
             }
         }
-        for ((column, names), origin) in new.columns.iter().zip(&mut self.columns).zip(&origins) {
+        for ((column, names), origin) in self.columns.iter().zip(&mut self.former).zip(&origins) {
+            let returned = column.id.as_ref().and_then(|id| self.departed.remove(id));
+            names.possible.extend(returned.into_iter().flatten());
             match origin.and_then(|index| earlier.each_column().nth(index)) {
                 Some((old, former)) => {
                     names.proved.extend(former.proved.iter().cloned());
@@ -268,12 +289,7 @@ impl Version {
 }
 
 /// Returns the index in `old` of the column that has this index in `new`.
-fn origin(
-    old: &TableDescription,
-    new: &TableDescription,
-    index: usize,
-    relation: Relation,
-) -> Option<usize> {
+fn origin(old: &Version, new: &Version, index: usize, relation: Relation) -> Option<usize> {
     let column = new.columns.get(index)?;
     let by_id = old.columns.iter().position(|other| other.id.is_some() && other.id == column.id);
     let by_name = old.columns.iter().position(|other| other.name == column.name);
@@ -284,7 +300,7 @@ fn origin(
             // A new id under the same name and index means that the source lost its proof.
             let namesake = old.columns.get(by_name?)?;
             let Some(id) = &namesake.id else { return by_name };
-            let is_elsewhere = new.identity.dropped_columns.contains(id)
+            let is_elsewhere = new.description.identity.dropped_columns.contains(id)
                 || new.columns.iter().any(|other| other.id == namesake.id);
             by_name.filter(|position| *position == index && !is_elsewhere)
         }),

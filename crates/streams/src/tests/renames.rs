@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
-use highwater_connector::{Bounds, Column, Hw, Parent, TableIdentity};
+use highwater_connector::{Bounds, Column, HiddenColumn, Hw, Parent, TableIdentity};
 use serde_json::{Map, Value, json};
 
 use super::client::Server;
@@ -26,7 +26,8 @@ impl Source {
     }
 
     /// Inserts a row into a table written as `NAME#ID`, followed by `<PARENT#ID` for a partition.
-    /// Each column is `ID:NAME=VALUE`. Ids may be empty, as in release 0.2.0.
+    /// Each column is `ID:NAME=VALUE`. Ids may be empty, as in release 0.2.0. The source excludes a
+    /// column that has no value.
     fn insert(&mut self, table: &str, columns: &str) {
         let optional = |id: &str| Some(id.to_owned()).filter(|id| !id.is_empty());
         let mut tables = table.split('<').map(|table| table.split_once('#').unwrap());
@@ -41,10 +42,20 @@ impl Source {
             TableIdentity { id: optional(id), parents: parents.collect(), ..Default::default() };
         let (mut observed, mut row) =
             (ObservedColumns { identity, ..Default::default() }, Map::new());
-        for column in columns.split(' ') {
+        for (position, column) in columns.split(' ').enumerate() {
             let [id, name, value] = column.split([':', '=']).collect::<Vec<_>>()[..] else {
                 panic!()
             };
+            if value.is_empty() {
+                observed.identity.hidden.push(HiddenColumn {
+                    id: optional(id),
+                    name: name.into(),
+                    position: Some(position),
+                    is_excluded: true,
+                    ..Default::default()
+                });
+                continue;
+            }
             observed.columns.push(Column {
                 id: optional(id),
                 name: name.into(),
@@ -121,6 +132,40 @@ async fn a_mask_covers_both_columns_of_a_swap_and_the_rows_before_a_rename() {
     let all = source.serve(card_mask()).await.backlog("").await;
     assert_eq!(rows(&all)[2], json!({"note": "a", "other": "****", "card": "****"}));
     assert!(!json!(all).to_string().contains("secret"));
+}
+
+#[tokio::test]
+async fn a_mask_follows_its_column_while_the_source_leaves_it_out() {
+    let histories = [
+        [
+            "orders#T 2:card=secret",
+            "orders#T 2:card=",
+            "orders#T 2:number=",
+            "orders#T 2:number=secret",
+        ],
+        ["orders#T 2:card=", "orders#T 2:number=", "sales#T 2:number=", "sales#T 2:number=secret"],
+        [
+            "orders#T 2:card=secret",
+            "orders#T 2:pan=",
+            "orders#U 5:pan=",
+            "orders#U 5:number=secret",
+        ],
+        [
+            "orders#T 2:card=secret",
+            "orders#T 2:card=",
+            "orders#T 7:pan=",
+            "orders#T 7:number=secret",
+        ],
+        ["orders#T 2:card=secret", "orders#T 3:x=b", "orders#T 3:y=b", "orders#T 2:number=secret"],
+    ];
+    for history in histories {
+        let mut source = Source::new();
+        for (table, column) in history.map(|step| step.split_once(' ').unwrap()) {
+            source.insert(table, &format!("1:note=a {column}"));
+        }
+        let all = source.serve(card_mask()).await.backlog("").await;
+        assert_eq!(rows(&all)[3], json!({"note": "a", "number": "****"}), "{history:?}");
+    }
 }
 
 #[tokio::test]
