@@ -53,13 +53,14 @@ impl fmt::Debug for TableAliases {
     }
 }
 
-/// The key under which the aliases for tombstones are kept. Tombstones name no table version.
-const TOMBSTONES: (&str, u32) = ("", 0);
+/// The name under which the aliases for tombstones are kept, since they need not name their table.
+const TOMBSTONES: &str = "";
 
 /// Returns the table version whose aliases apply to a record.
 fn version_of<'a>(change: &'a ChangeEvent<'_>) -> Option<(&'a str, u32)> {
     match change.operation {
-        Operation::Tombstone => Some(TOMBSTONES),
+        // A tombstone may be the first record of a version that renamed a key column.
+        Operation::Tombstone => Some((TOMBSTONES, change.hw.table_version.unwrap_or_default())),
         // A DDL record may precede its description.
         Operation::Ddl => None,
         _ => change.qualified_table().zip(change.hw.table_version),
@@ -115,7 +116,8 @@ impl TableAliases {
     pub(crate) async fn load(&self, missing: &MissingAliases) -> Result<(), KafkaError> {
         let MissingAliases { key, server, has_row } = missing;
         let topic = self.topic(server.as_deref()).await?;
-        let aliases = if (key.table.as_str(), key.version) == TOMBSTONES {
+        let aliases = if key.table == TOMBSTONES {
+            self.read_on(&topic).await?;
             Some(topic.merged_aliases())
         } else {
             topic.get(key, if *has_row { self.wait } else { Duration::ZERO }).await;
@@ -124,7 +126,15 @@ impl TableAliases {
         let loaded = aliases.map_or(Loaded::Undescribed { has_waited: *has_row }, |aliases| {
             Loaded::Found(Arc::new(aliases))
         });
-        self.loaded.write().entry(key.table.clone()).or_default().insert(key.version, loaded);
+        let mut all = self.loaded.write();
+        all.entry(key.table.clone()).or_default().insert(key.version, loaded);
+        // Replaced instead of removed, because a record that is being processed relies on them.
+        if let Some(tombstones) = all.get_mut(TOMBSTONES) {
+            let merged = Loaded::Found(Arc::new(topic.merged_aliases()));
+            for loaded in tombstones.values_mut() {
+                loaded.clone_from(&merged);
+            }
+        }
         Ok(())
     }
 
@@ -141,10 +151,16 @@ impl TableAliases {
         };
         let topic = self.schemas.of_server(&server).await?;
         // Masks use later names too, which a topic that other connections share may not have read.
+        self.read_on(&topic).await?;
+        *last = Some((server, topic.clone()));
+        Ok(topic)
+    }
+
+    /// Reads the new descriptions of a schema topic, if it exists.
+    async fn read_on(&self, topic: &SchemaTopic) -> Result<(), KafkaError> {
         if self.log.topic(topic.topic()).await?.is_some() {
             topic.read_on().await?;
         }
-        *last = Some((server, topic.clone()));
-        Ok(topic)
+        Ok(())
     }
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
 use highwater_connector::{Bounds, Column, HiddenColumn, Hw, Parent, TableIdentity};
+use highwater_kafka::ReadRecord;
 use serde_json::{Map, Value, json};
 
 use super::client::Server;
 use super::memory::MemoryLog;
 use super::sessions::pos;
-use super::trails::{TRAIL, describe, envelope, hw, record};
+use super::trails::{TRAIL, describe, envelope, hw, orders, record};
 
 /// Writes a trail as a source does: descriptions, DDL records and rows.
 struct Source {
@@ -166,6 +167,54 @@ async fn a_mask_follows_its_column_while_the_source_leaves_it_out() {
         let all = source.serve(card_mask()).await.backlog("").await;
         assert_eq!(rows(&all)[3], json!({"note": "a", "number": "****"}), "{history:?}");
     }
+}
+
+#[tokio::test]
+async fn a_mask_follows_a_renamed_key_column_into_tombstones() {
+    let (log, topic) = (MemoryLog::new(), "shop.public.orders");
+    log.make(topic, 1);
+    let rename_key = |version, name: &str| {
+        let mut table = orders(version);
+        table.identity.id = Some("T".into());
+        table.columns = vec![Column {
+            id: Some("1".into()),
+            name: name.into(),
+            key: true,
+            ..Default::default()
+        }];
+        describe(&log, &table);
+    };
+    let insert = |transaction, version, name: &str| {
+        let hw = Hw { table_version: Some(version), count: Some(1), ..hw(transaction, 0) };
+        let row = format!(r#""op":"c","after":{}"#, json!({name: "secret"}));
+        log.append(topic, record(&hw, &envelope(&row)));
+    };
+    let tombstone = |transaction, table_version, name: &str| {
+        let hw = Hw { part: 1, table_version, count: Some(1), ..hw(transaction, 0) };
+        let key = Some(json!({name: "secret"}).to_string().into());
+        log.append(topic, ReadRecord { key, value: None, ..record(&hw, "") });
+    };
+    rename_key(1, "card");
+    insert(1, 1, "card");
+    let server = Server::start(&log, super::client::config()).await;
+    let mut stream = card_mask();
+    stream["source"] = json!({"topic": topic});
+    assert_eq!(server.send("POST", "/services/v2/stream/orders", &stream).await.0, 201);
+    let mut client = server.connect("orders").await;
+    let mut next_key = async || loop {
+        if let Some(key) = client.data().await.get("before").filter(|key| key.is_object()) {
+            break key.clone();
+        }
+    };
+    tombstone(2, None, "card");
+    assert_eq!(next_key().await, json!({"card": "****"}));
+    rename_key(2, "number");
+    insert(3, 2, "number");
+    tombstone(4, None, "number");
+    assert_eq!(next_key().await, json!({"number": "****"}));
+    rename_key(3, "pan");
+    tombstone(5, Some(3), "pan");
+    assert_eq!(next_key().await, json!({"pan": "****"}));
 }
 
 #[tokio::test]
