@@ -52,6 +52,8 @@ impl DatabaseSource for SqlServer {
     /// A time on the server's clock. No query returns the end of the transaction log.
     type LogEnd = i64;
 
+    const OPENS_WHEN_COMPLETE: bool = true;
+
     async fn open(context: Context<Self>, stored: Option<SourceOffset>) -> Result<Self> {
         Self::start(context, stored.as_ref()).await
     }

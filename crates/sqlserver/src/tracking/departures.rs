@@ -117,6 +117,10 @@ impl SqlServer {
     /// Tells consumers that a name no longer exists. A table that the user cannot see counts as
     /// dropped only if the user may see all tables.
     pub(super) async fn depart(&mut self, name: &TableName, all: &[UserTable]) -> Result<()> {
+        // Under `initial_only`, a copy shows its table as it was read, until the connector starts over.
+        if !self.streams() && self.context.offset.state.is_some() {
+            return Ok(());
+        }
         let described = self.context.output.history.newest(&name.to_string());
         let id = described.and_then(|description| description.identity.id.clone());
         let is_renamed = all.iter().any(|table| Some(self.settings.table_id(table.object)) == id);

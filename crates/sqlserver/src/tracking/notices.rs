@@ -168,7 +168,11 @@ impl SqlServer {
     /// because that mode stops the task only for lost changes.
     pub(super) fn respond_to_drift(&mut self, name: &TableName, reason: String) {
         tracing::warn!(code = code::TABLE_CHANGED, "{name} changed without row events: {reason}");
-        if self.settings.source.handling(ChangeHandling::Warn) == ChangeHandling::Snapshot {
+        // Under `initial_only`, a table whose snapshot is complete is not read again.
+        let may_read = self.streams() || self.context.jobs.job(name).is_some();
+        if may_read
+            && self.settings.source.handling(ChangeHandling::Warn) == ChangeHandling::Snapshot
+        {
             self.read_again(name, reason);
         } else {
             self.leave_stale(name, reason);

@@ -9,3 +9,4 @@
 mod conformance;
 mod double;
 mod offsets;
+mod restarts;

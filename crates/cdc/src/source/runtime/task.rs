@@ -101,7 +101,8 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             Context::<S>::new(&self.settings, generation, tables, Arc::clone(&store), links);
         let stored = offset.filter(|offset| !offset.0.is_empty());
         // A finished snapshot needs no connection. `open` reports an offset that is unusable.
-        if !self.source_settings().snapshot.streams()
+        if !S::OPENS_WHEN_COMPLETE
+            && !self.source_settings().snapshot.streams()
             && let Some(Ok(Some(offset))) = stored.as_ref().map(S::Offset::parse)
             && offset.state().is_some()
             && context.resume(offset).await.is_ok()

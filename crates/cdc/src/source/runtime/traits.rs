@@ -204,6 +204,10 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// The end of the database's log at the time of a barrier.
     type LogEnd: Send + Sync;
 
+    /// Whether a start opens the source although its snapshot under `initial_only` is complete, so
+    /// that it can read the tables that were added since.
+    const OPENS_WHEN_COMPLETE: bool = false;
+
     /// Connects, calls [`Context::resume`] or [`Context::begin`], lists the tables, and queues
     /// their first snapshots.
     ///

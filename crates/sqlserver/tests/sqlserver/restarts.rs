@@ -1,0 +1,124 @@
+//! Tables that change while the connector is stopped, and kills while it announces that.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use highwater_connector::{
+    ConnectorError, Generation, OwnRecord, RecordKind, SourceConnector as _, SourceItem,
+    SourceOffset, SourceRecord, Start, TaskStore,
+};
+use highwater_sqlserver::SqlServerConnector;
+use serde_json::Value;
+
+use crate::double::TestDatabase;
+
+/// A log that stores the position of every record at once.
+#[derive(Default)]
+struct Log {
+    records: Mutex<Vec<SourceRecord>>,
+    offset: Mutex<Option<SourceOffset>>,
+}
+
+#[async_trait]
+impl TaskStore for Log {
+    async fn store(&self, offset: &SourceOffset) -> Result<(), ConnectorError> {
+        *self.offset.lock().unwrap() = Some(offset.clone());
+        Ok(())
+    }
+
+    async fn read_back(
+        &self,
+        topic: &str,
+        _: i64,
+        take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> Result<(), ConnectorError> {
+        let records = self.records.lock().unwrap();
+        for record in records.iter().filter(|record| *record.topic == *topic) {
+            take(OwnRecord { offset: 0, key: record.key.clone(), value: record.value.clone() });
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    fn start(&self) -> Start {
+        let records = self.records.lock().unwrap();
+        let tables = records
+            .iter()
+            .filter(|record| record.kind == RecordKind::TableDescription)
+            .map(|record| serde_json::from_slice(record.value.as_ref().unwrap()).unwrap());
+        let offset = self.offset.lock().unwrap().clone();
+        Start { offset, generation: Generation::from_bits(1), tables: tables.collect() }
+    }
+}
+
+/// Returns the operation and the table of a change event.
+fn event(record: &SourceRecord) -> Option<String> {
+    record.hw.as_ref()?;
+    let value: Value = serde_json::from_slice(record.value.as_ref()?).unwrap();
+    Some(format!("{} {}", value["op"].as_str()?, value["source"]["table"].as_str()?))
+}
+
+struct Pipeline {
+    database: TestDatabase,
+    log: Arc<Log>,
+}
+
+impl Pipeline {
+    /// Creates captured tables with one row each.
+    async fn new(tables: &[&str]) -> Self {
+        let mut database = TestDatabase::new().await;
+        for table in tables {
+            database
+                .run(&format!("CREATE TABLE {table} (id int PRIMARY KEY, n decimal(5, 2))"))
+                .await;
+            database.run(&format!("INSERT INTO {table} VALUES (1, 1.26)")).await;
+            database.enable(table, table).await;
+        }
+        Self { database, log: Arc::default() }
+    }
+
+    /// Runs a task until it has caught up, and returns its events.
+    async fn run(&self, settings: &[(&str, &str)]) -> Vec<String> {
+        self.run_until(settings, None).await
+    }
+
+    /// Does the same as [`Self::run`], but kills the task just before the event `lost` is written.
+    async fn run_until(&self, settings: &[(&str, &str)], lost: Option<&str>) -> Vec<String> {
+        let connector = SqlServerConnector::default();
+        let config = connector.config().parse(&self.database.properties(settings), &[]).unwrap();
+        let mut task = connector.task(&config).unwrap();
+        task.start(self.log.start(), Arc::<Log>::clone(&self.log)).await.unwrap();
+        task.request_barrier();
+        let (mut events, began) = (Vec::new(), Instant::now());
+        while !task.has_passed_barrier() {
+            assert!(began.elapsed() < Duration::from_secs(120), "{}", task.activity());
+            for item in task.poll().await.unwrap() {
+                let SourceItem::Record(record) = item else { continue };
+                let event = event(&record);
+                if lost.is_some() && event.as_deref() == lost {
+                    return events;
+                }
+                events.extend(event);
+                self.log.store(&record.position.offset()).await.unwrap();
+                self.log.records.lock().unwrap().push(record);
+            }
+        }
+        assert_eq!(lost, None, "the task wrote only {events:?}");
+        events
+    }
+}
+
+#[tokio::test]
+async fn initial_only_reads_an_added_table_and_leaves_the_other_copies_alone() {
+    let mut pipeline = Pipeline::new(&["a", "b", "c"]).await;
+    let only = |tables| [("snapshot.mode", "initial_only"), ("table.include.list", tables)];
+    assert_eq!(pipeline.run(&only("dbo.a,dbo.b")).await.len(), 6);
+    pipeline.database.run("DROP TABLE a; ALTER TABLE b ALTER COLUMN n decimal(5, 1)").await;
+    let all = only("dbo.a,dbo.b,dbo.c");
+    let mut events = pipeline.run(&all).await;
+    events.retain(|event| event != "ddl b");
+    assert_eq!(events, ["ddl c", "snapshot_begin c", "r c", "snapshot_end c"]);
+    assert!(pipeline.run(&all).await.is_empty());
+}
