@@ -8,6 +8,7 @@ use highwater_connector::{ConnectorError, ErrorKind};
 use super::notices::Notice;
 use super::state::Cursor;
 use crate::catalog::instances::Capture;
+use crate::catalog::user_tables;
 use crate::client::sql;
 use crate::error::{Result, code};
 use crate::preflight::tables;
@@ -112,6 +113,38 @@ impl SqlServer {
         let names = described.iter().filter_map(|description| TableName::parse(&description.table));
         let is_gone = |name: &TableName| all.iter().all(|table| table.name != *name);
         names.filter(|name| is_gone(name) && self.settings.selects(name, all)).collect()
+    }
+
+    /// Announces the proved drops that no description records. The stored state forgets a table
+    /// before its drop is written, so a kill can come between the two.
+    pub(crate) async fn recover_drops(&mut self) -> Result<()> {
+        let (history, mut forgotten) = (&self.context.output.history, Vec::new());
+        for description in history.current() {
+            let Some(name) = TableName::parse(&description.table) else { continue };
+            let newest = history.newest(&description.table);
+            let has_name = newest.is_some_and(|newest| newest.version == description.version);
+            // Release 0.2.0 recorded no drops, and its old ones are not announced.
+            let is_recent =
+                description.identity.id.is_some() || self.context.jobs.job(&name).is_some();
+            if has_name && is_recent && !self.tables.contains_key(&name) {
+                forgotten.push((name, description.identity.id.clone()));
+            }
+        }
+        if forgotten.is_empty()
+            || !self.session.connection.one(sql::SEES_DEFINITIONS).await?.flag(0)
+        {
+            return Ok(());
+        }
+        let all = user_tables(&mut self.session.connection).await?;
+        for (name, id) in forgotten {
+            let has_name_or_id = |table: &UserTable| {
+                table.name == name || Some(self.settings.table_id(table.object)) == id
+            };
+            if !all.iter().any(has_name_or_id) && self.settings.selects(&name, &all) {
+                self.depart(&name, &all).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Tells consumers that a name no longer exists. A table that the user cannot see counts as

@@ -216,10 +216,13 @@ impl SqlServer {
             Continuity::Complete if same.is_none() => self.notice_position(Some(instance)),
             _ => self.notice_position(None),
         };
+        let stored_gap = stored.as_ref().and_then(|table| table.unwritten_gap.clone());
         let gap = match continuity {
             Continuity::Replaced => self.respond_to_loss(name, instance)?,
-            _ => None,
+            // The previous run may have been killed before it wrote the record.
+            _ => stored_gap.clone().filter(|_| !self.tables.contains_key(name)),
         };
+        let unwritten_gap = gap.clone().or(stored_gap);
         let Version { table, resolved, revealed, warnings } = self.describe(choice, &position)?;
         let mut notice = Notice { gap, ..Notice::new(name, position, resolved) };
         // Only a table that appears after the first start is announced as created.
@@ -250,7 +253,9 @@ impl SqlServer {
             tracing::info!("{name} is now read from capture instance {}", instance.name);
         }
         let keyless_read = stored.and_then(|table| table.keyless_read);
-        self.context.state.set_table(name, Some(TableState { capture, keyless_read }));
+        self.context
+            .state
+            .set_table(name, Some(TableState { capture, keyless_read, unwritten_gap }));
         if warnings.is_empty() {
             self.context.warnings.clear(HIDDEN_COLUMNS, name);
         } else {

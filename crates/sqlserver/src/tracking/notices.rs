@@ -3,6 +3,7 @@
 //!
 //! A stored description hides its difference from the next start. The snapshot that the difference
 //! requires is therefore stored first, then the `ddl` record is written, and then the description.
+//! A gap record cannot be derived again, so its text is stored with the table until it is written.
 
 use std::sync::Arc;
 
@@ -102,7 +103,14 @@ impl SqlServer {
             } else if !self.settings.source.is_per_table {
                 self.write_records(&mut notice)?;
             }
-            if let Some(description) = notice.description.take() {
+            if !is_delayed && notice.gap.is_some() {
+                self.context.state.change_table(&notice.name, |table| table.unwritten_gap = None);
+            }
+            // No row needs the description of a drop, and a start takes it as proof of the record.
+            let is_due = |description: &mut Arc<TableDescription>| {
+                !(is_delayed && description.identity.is_dropped)
+            };
+            if let Some(description) = notice.description.take_if(is_due) {
                 let version = description.version + self.settings.version_base;
                 let description = TableDescription { version, ..(*description).clone() };
                 self.context.output.description(&description, self.context.position());

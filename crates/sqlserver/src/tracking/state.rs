@@ -73,6 +73,8 @@ pub(crate) struct KeylessRead {
 pub struct TableState {
     pub(crate) capture: Capture,
     pub(crate) keyless_read: Option<KeylessRead>,
+    /// The text of a gap record that may not be in the trail yet.
+    pub(crate) unwritten_gap: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -94,6 +96,8 @@ pub struct StoredTable {
     capture: Option<Capture>,
     jobs: VecDeque<Job<Cursor>>,
     last: Option<StoredOutcome>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unwritten_gap: Option<String>,
 }
 
 /// The new value of an entry. `None` removes it.
@@ -117,14 +121,15 @@ impl journal::Entry for Entry {
 
 impl StateEntry<SqlServer> for Entry {
     fn restore(self, state: &mut State<SqlServer>, all_jobs: &mut Jobs<TableName, Cursor>) {
-        let (name, StoredTable { capture, jobs, last }) = match self {
+        let (name, StoredTable { capture, jobs, last, unwritten_gap }) = match self {
             Self::Header(header) => return *state.header_mut() = header,
             Self::Table(name, table) => (name, *table.unwrap_or_default()),
         };
         let keyless_read = last
             .as_ref()
             .and_then(|last| Some(KeylessRead { until: last.read_until?, job: last.job.clone() }));
-        state.set_table(&name, capture.map(|capture| TableState { capture, keyless_read }));
+        let table = capture.map(|capture| TableState { capture, keyless_read, unwritten_gap });
+        state.set_table(&name, table);
         let last = last.map(|StoredOutcome { state, rows, job, stale, .. }| Outcome {
             state,
             rows,
@@ -147,7 +152,9 @@ impl StateEntry<SqlServer> for Entry {
                 Job { request, reason, ..read.map(|read| read.job.clone()).unwrap_or_default() };
             StoredOutcome { state, rows, job, read_until: read.map(|read| read.until), stale }
         });
-        let stored = StoredTable { capture: table.map(|table| table.capture), jobs, last };
+        let unwritten_gap = table.and_then(|table| table.unwritten_gap.clone());
+        let stored =
+            StoredTable { capture: table.map(|table| table.capture), jobs, last, unwritten_gap };
         Self::Table(name, (table.is_some() || snapshots.is_some()).then(|| Box::new(stored)))
     }
 

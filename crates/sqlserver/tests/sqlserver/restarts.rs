@@ -122,3 +122,26 @@ async fn initial_only_reads_an_added_table_and_leaves_the_other_copies_alone() {
     assert_eq!(events, ["ddl c", "snapshot_begin c", "r c", "snapshot_end c"]);
     assert!(pipeline.run(&all).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_drop_is_announced_once_after_a_kill_before_its_record() {
+    let mut pipeline = Pipeline::new(&["a", "b"]).await;
+    pipeline.run(&[]).await;
+    pipeline.database.run("DROP TABLE a").await;
+    pipeline.run_until(&[], Some("ddl a")).await;
+    assert_eq!(pipeline.run(&[]).await, ["ddl a", "snapshot_begin a", "snapshot_end a"]);
+    assert!(pipeline.run(&[]).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_gap_is_announced_once_after_a_kill_before_its_record() {
+    let mut pipeline = Pipeline::new(&["a", "b"]).await;
+    pipeline.run(&[]).await;
+    let disable = "EXEC sys.sp_cdc_disable_table @source_schema = 'dbo', @source_name = 'a', \
+                   @capture_instance = 'all'; UPDATE a SET n = 2";
+    pipeline.database.run(disable).await;
+    pipeline.database.enable("a", "a").await;
+    pipeline.run_until(&[], Some("gap a")).await;
+    assert_eq!(pipeline.run(&[]).await, ["gap a", "snapshot_begin a", "r a", "snapshot_end a"]);
+    assert!(pipeline.run(&[]).await.is_empty());
+}
