@@ -1,6 +1,8 @@
 //! Finds the schema changes that alter values without row events. No I/O.
 
-use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use std::iter::successors;
+
+use highwater_cdc::schema::{Resolved, SchemaAction, SchemaChange, SchemaHistory};
 
 /// The effect of a table's new version on the rows that consumers already have.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -13,17 +15,38 @@ pub(super) struct Drift {
     pub(super) retyped: u32,
 }
 
+/// Returns the column names of all versions of a table before a new one.
+pub(super) fn earlier_names(history: &SchemaHistory, resolved: &Resolved) -> Vec<String> {
+    let versions = successors(resolved.before.clone(), |version| {
+        let begin = (version.from_position.as_str(), version.from_index);
+        history.previous(&version.table, version.identity.id.as_deref(), begin)
+    });
+    let mut names = Vec::new();
+    for version in versions {
+        names.extend(version.columns.iter().map(|column| column.name.clone()));
+    }
+    names
+}
+
 /// Examines a change. `type_changes` counts the statements that have altered the type of a captured
 /// column since the previous version, and `revealed` lists the columns that are no longer hidden.
+/// Consumers may still have values under the column names in `used_names`.
 pub(super) fn drift(
     change: Option<&SchemaChange>,
     type_changes: u32,
     revealed: &[String],
+    used_names: &[String],
     is_per_table: bool,
 ) -> Drift {
     let mut drift = Drift::default();
     for action in change.iter().flat_map(|change| &change.actions) {
         match action {
+            SchemaAction::ColumnAdded { name, .. }
+                if used_names.iter().any(|used| used.eq_ignore_ascii_case(name)) =>
+            {
+                drift.reason =
+                    Some(format!("its new column {name} has the name of an earlier one"));
+            }
             SchemaAction::ColumnAdded { name, .. } => drift.added.push(name.clone()),
             SchemaAction::ColumnRetyped { name, from, to, .. } => {
                 drift.retyped += 1;

@@ -224,6 +224,11 @@ impl SqlServer {
         };
         let unwritten_gap = gap.clone().or(stored_gap);
         let Version { table, resolved, revealed, warnings } = self.describe(choice, &position)?;
+        let used_names = if self.settings.source.follows_ids {
+            Vec::new()
+        } else {
+            drift::earlier_names(&self.context.output.history, &resolved)
+        };
         let mut notice = Notice { gap, ..Notice::new(name, position, resolved) };
         // Only a table that appears after the first start is announced as created.
         notice.change.take_if(|change| change.is_creation() && (is_listing || same.is_some()));
@@ -243,7 +248,8 @@ impl SqlServer {
             let counted = same.and_then(|own| own.type_changes);
             let type_changes = counted.map_or(0, |old| instance.type_changes.saturating_sub(old));
             let is_per_table = self.settings.source.is_per_table;
-            let drift = drift::drift(notice.change.as_ref(), type_changes, &revealed, is_per_table);
+            let change = notice.change.as_ref();
+            let drift = drift::drift(change, type_changes, &revealed, &used_names, is_per_table);
             drift.reason.into_iter().for_each(|reason| self.respond_to_drift(name, reason));
             notice.added_columns = drift.added;
             // The columns are queried after the count, so they may show a change that it lacks.

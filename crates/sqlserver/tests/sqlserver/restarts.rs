@@ -145,3 +145,18 @@ async fn a_gap_is_announced_once_after_a_kill_before_its_record() {
     assert_eq!(pipeline.run(&[]).await, ["gap a", "snapshot_begin a", "r a", "snapshot_end a"]);
     assert!(pipeline.run(&[]).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_reused_column_name_causes_a_second_read_unless_consumers_follow_ids() {
+    for (follows_ids, is_read) in [("false", true), ("true", false)] {
+        let settings = [("consumers.follow.ids", follows_ids)];
+        let mut pipeline = Pipeline::new(&["a"]).await;
+        pipeline.run(&settings).await;
+        pipeline.database.run("ALTER TABLE a DROP COLUMN n").await;
+        assert_eq!(pipeline.run(&settings).await, ["ddl a"]);
+        pipeline.database.run("ALTER TABLE a ADD n decimal(5, 2)").await;
+        pipeline.database.enable("a", "a_v2").await;
+        let events = pipeline.run(&settings).await;
+        assert_eq!(events.iter().any(|event| event == "r a"), is_read, "{events:?}");
+    }
+}
