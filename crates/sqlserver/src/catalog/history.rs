@@ -1,7 +1,7 @@
 //! Reads `cdc.lsn_time_mapping`, the list of captured commits, and compares an offset with it.
 
 use jiff::Timestamp;
-use jiff::tz::{self, TimeZone};
+use jiff::tz::{self, AmbiguousOffset, TimeZone};
 
 use super::Database;
 use crate::client::{Connection, Failure, Fields, sql};
@@ -18,6 +18,8 @@ pub(crate) const TIME_ROUNDING: i64 = 4_000;
 pub(crate) struct Clock {
     /// The server's local time when the clock was read, in microseconds.
     pub(crate) now: i64,
+    /// The server's UTC offset at that time.
+    offset: tz::Offset,
     zone: TimeZone,
 }
 
@@ -25,8 +27,17 @@ impl Clock {
     pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
         let read = connection.one(sql::CLOCK).await?.0.first().and_then(offset_clock);
         let (now, seconds) = read.ok_or_else(|| transient("the server returned no time"))?;
-        let present = TimeZone::fixed(tz::Offset::from_seconds(seconds).unwrap_or(tz::Offset::UTC));
-        Ok(Self { now, zone: settings.zone.clone().unwrap_or(present) })
+        let offset = tz::Offset::from_seconds(seconds).unwrap_or(tz::Offset::UTC);
+        Ok(Self { now, offset, zone: settings.zone.clone().unwrap_or(TimeZone::fixed(offset)) })
+    }
+
+    /// Returns true if the clock has been set back over this time, so that it has two meanings.
+    /// That is known only if the server's zone is configured.
+    pub(crate) fn is_repeated(&self, local: i64) -> bool {
+        Timestamp::from_microsecond(local).is_ok_and(|time| {
+            let meanings = self.zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));
+            matches!(meanings.offset(), AmbiguousOffset::Fold { after, .. } if after == self.offset)
+        })
     }
 
     /// Converts a time on this clock to microseconds since 1970. A repeated hour counts as the first.
@@ -99,4 +110,20 @@ pub(crate) async fn compare(
     };
     let what = format!("database {name} {difference}; it was restored, or it is another database");
     Err(lost_position(code::OTHER_DATABASE, what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_repeated_only_after_the_clock_was_set_back_over_it() {
+        let zone = TimeZone::posix("EST5EDT,M3.2.0,M11.1.0").unwrap();
+        let clock = |hours| Clock { now: 0, offset: tz::offset(hours), zone: zone.clone() };
+        let local =
+            |time| format!("2026-11-01T{time}Z").parse::<Timestamp>().unwrap().as_microsecond();
+        assert!(clock(-5).is_repeated(local("01:30:00")));
+        assert!(!clock(-4).is_repeated(local("01:30:00")));
+        assert!(!clock(-5).is_repeated(local("02:00:01")));
+    }
 }

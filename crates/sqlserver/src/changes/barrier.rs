@@ -3,6 +3,8 @@
 //! The change tables trail the transaction log, so the capture job must first be seen to have
 //! passed that time: by a later commit in `cdc.lsn_time_mapping`, or by a later scan that found
 //! nothing. Only then does the newest captured LSN cover those transactions.
+//!
+//! All times are local. After the clock is set back, an earlier commit can have a later time.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use crate::catalog::capture_job;
 use crate::catalog::history::{self, Clock};
 use crate::catalog::instances::last_switch;
 use crate::error::Result;
-use crate::offset::Lsn;
+use crate::offset::{Anchor, Lsn};
 use crate::preflight::Session;
 use crate::source::SqlServer;
 
@@ -24,6 +26,10 @@ const QUERY_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
     next_query: Option<Instant>,
+    /// The newest commit that was captured before the barrier began.
+    known_commit: Option<Lsn>,
+    /// The lowest time above the barrier's among the commits that were captured since.
+    later_commit: Option<i64>,
     /// The end of the first scan that was seen to end after the barrier's time. The next scan has
     /// certainly begun after that time.
     first_scan: Option<i64>,
@@ -33,10 +39,24 @@ pub(crate) struct Barrier {
     pub(crate) passed: Option<i64>,
 }
 
+impl Barrier {
+    /// Notes the newest captured commit. Returns a time that, once the server's clock has reached
+    /// it, shows a commit after `time`.
+    fn observe(&mut self, newest: Option<Anchor>, time: i64) -> Option<i64> {
+        let later =
+            newest.filter(|commit| Some(commit.lsn) > self.known_commit && commit.time > time);
+        self.later_commit =
+            later.map(|commit| commit.time).into_iter().chain(self.later_commit).min();
+        self.later_commit
+    }
+}
+
 impl SqlServer {
     /// Starts a barrier, and returns its time on the server's clock.
     pub(crate) async fn open_barrier(&mut self) -> Result<i64> {
-        self.barrier = Barrier { passed: self.barrier.passed, ..Barrier::default() };
+        let newest = history::newest(&mut self.session.connection).await?;
+        let known_commit = newest.map(|commit| commit.lsn);
+        self.barrier = Barrier { known_commit, passed: self.barrier.passed, ..Barrier::default() };
         let clock = Clock::read(&mut self.session.connection, &self.settings).await?;
         Ok(clock.now + history::TIME_ROUNDING)
     }
@@ -67,13 +87,34 @@ impl SqlServer {
         }
         self.barrier.next_query = Some(Instant::now() + QUERY_PAUSE);
         let Session { connection, .. } = &mut self.session;
-        if history::newest(connection).await?.is_some_and(|commit| commit.time > time) {
-            return Ok(true);
+        if let Some(later) = self.barrier.observe(history::newest(connection).await?, time) {
+            let clock = Clock::read(connection, &self.settings).await?;
+            if clock.is_repeated(later) {
+                self.barrier.later_commit = None;
+            } else if later <= clock.now + history::TIME_ROUNDING {
+                return Ok(true);
+            }
         }
         let scan = capture_job::last_scan(connection).await?.filter(|scan| scan.ended > time);
         // A scan that found transactions may have stopped at its limit, before the end of the log.
         Ok(scan.is_some_and(|scan| {
             scan.ended > *self.barrier.first_scan.get_or_insert(scan.ended) && scan.is_empty
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_from_before_the_clock_was_set_back_proves_nothing() {
+        let known = Lsn::ZERO.next();
+        let mut barrier = Barrier { known_commit: Some(known), ..Barrier::default() };
+        let mut observe = |lsn, time| barrier.observe(Some(Anchor { lsn, time }), 100);
+        assert_eq!(observe(known, 158), None);
+        // A commit that is captured late has a time which the clock has not reached again.
+        assert_eq!(observe(known.next(), 159), Some(159));
+        assert_eq!(observe(known.next().next(), 101), Some(101));
     }
 }
