@@ -36,7 +36,7 @@ pub(crate) struct Mapped {
 
 #[derive(Debug)]
 pub(crate) enum MappedRows {
-    Decoded(Layout),
+    Decoded(Box<Layout>),
     /// The rows belong to a sequence and are not delivered.
     Ignored,
     /// The names of the columns are unknown. If no change of the table explains that, the rows
@@ -141,7 +141,11 @@ impl Tracker {
             _ if cx.state.tables().get(name) == Some(&Known::Sequence) => Ok(MappedRows::Ignored),
             (Some(definition), _) => {
                 let storage = map.columns.iter().map(|column| column.storage).collect();
-                self.catalog.layout(definition, storage).await.map(MappedRows::Decoded)
+                self.catalog
+                    .layout(definition, storage)
+                    .await
+                    .map(Box::new)
+                    .map(MappedRows::Decoded)
             }
             (None, Some(Outlook { current: DictionaryLookup::Denied, .. })) => {
                 let session = self.catalog.session().await?;

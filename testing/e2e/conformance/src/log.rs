@@ -17,7 +17,7 @@ use crate::event::{Delivered, Op, unqualified};
 /// The decoded content of an [`Entry`].
 pub(crate) enum Content {
     Event(Box<Delivered>),
-    Description(TableDescription),
+    Description(Box<TableDescription>),
     /// An idle position, or a record of one of the source's side topics.
     Other,
 }
@@ -143,7 +143,7 @@ impl Log {
 
     pub(crate) fn descriptions(&self) -> Vec<TableDescription> {
         let description = |entry: &Entry| match &entry.content {
-            Content::Description(description) => Some(description.clone()),
+            Content::Description(description) => Some(description.as_ref().clone()),
             _ => None,
         };
         self.entries.iter().filter_map(description).collect()
