@@ -14,6 +14,7 @@ use crate::schema::{Column, Definition, Kind, ROW_HASH};
 
 /// The result of a dictionary lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every lookup finds a table")]
 pub(crate) enum DictionaryLookup {
     Table(Definition),
     Sequence,

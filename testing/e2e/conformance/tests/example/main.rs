@@ -3,6 +3,7 @@
 //! `source` is everything that the author of a source writes. `database` stands in for a real database and its
 //! client library, and `conformance` runs the suite on the two.
 
+#[expect(clippy::unwrap_used, reason = "a failed step of a test should panic")]
 mod conformance;
 mod database;
 mod source;
