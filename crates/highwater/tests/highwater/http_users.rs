@@ -64,6 +64,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/connectors/{connector}/snapshots", "view"),
     ("post", "/highwater/v1/connectors/{connector}/snapshots", "admin"),
     ("delete", "/highwater/v1/connectors/{connector}/snapshots", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/barrier", "operate"),
     ("get", "/highwater/v1/connectors/{connector}/history", "view"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/plan", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/apply", "admin"),
