@@ -22,6 +22,12 @@ import time
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
+from testing.support.sqlserver_database import Double, restart_with_packages
+
+# The imports after this block need the packages.
+if __name__ == "__main__":
+    restart_with_packages()
+
 from testing.benchmarks import measure
 from testing.benchmarks.contenders import acknowledged_records
 from testing.benchmarks.verdict import main, report, say
@@ -30,11 +36,7 @@ from testing.peers.debezium.sqlserver.sqlserver_referee import ENGINE, classpath
 from testing.support import processes
 from testing.support.paths import TESTING
 from testing.support.server import Server, build
-from testing.support.sqlserver_database import Double, restart_with_packages
 from testing.support.waiting import wait_until
-
-if __name__ == "__main__":
-    restart_with_packages()
 
 DATABASE, PER_TRANSACTION, TIMEOUT = "bench", 1000, 1800
 TARGETS = {"cpu_of_debezium": ("at most", 0.25), "peak_mb": ("below", 100.0), "large_peak_mb": ("below", 100.0)}

@@ -2,6 +2,7 @@
 
 import importlib
 import re
+import subprocess
 import sys
 import unittest
 from importlib.abc import Loader, MetaPathFinder
@@ -55,3 +56,14 @@ class Imports(unittest.TestCase):
 
     def test_no_script_edits_the_search_path(self):
         self.assertEqual([path for path, text in SOURCES.items() if re.search(r"\bsys\.path\b", text)], [])
+
+    def test_a_script_installs_its_packages_before_it_imports_them(self):
+        guard = re.compile(r'^if __name__ == "__main__".*\n(?:(?: .*)?\n)+(?=\S)', re.M)
+        openings = {path: text[: found.start()] for path, text in SOURCES.items() if (found := guard.search(text))}
+        self.assertTrue(openings)
+        for path, opening in openings.items():
+            with self.subTest(path.name):
+                # With -S, only the standard library is available.
+                command = [sys.executable, "-S", "-c", opening]
+                done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
+                self.assertEqual(done.returncode, 0, done.stderr)

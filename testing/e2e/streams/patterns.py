@@ -13,13 +13,13 @@ import sys
 import time
 
 from testing.e2e.libraries.programs import install, python, rust, typescript
-from testing.e2e.libraries.shop import opened
-from testing.e2e.libraries.sink import GATE, Printer, Sink
-from testing.support.waiting import wait_until
-
 
 if __name__ == "__main__":
     install()  # the next imports need the installed packages
+
+from testing.e2e.libraries.shop import opened
+from testing.e2e.libraries.sink import GATE, Printer, Sink
+from testing.support.waiting import wait_until
 
 # What the judge must find of each twin.
 TWINS = {"twin_checkpoint_first": "missing", "twin_without_key": "surplus", "twin_not_whole": "torn"}

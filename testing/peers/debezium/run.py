@@ -22,6 +22,14 @@ from contextlib import ExitStack
 from importlib.util import find_spec
 from pathlib import Path
 
+# The imports after this block need confluent_kafka.
+if __name__ == "__main__" and not find_spec("confluent_kafka"):
+    from testing.peers.kafka_clients.clients import PYTHON
+    from testing.support.packages import python_with
+
+    interpreter = python_with(PYTHON["confluent-kafka-python"][1])
+    os.execv(interpreter, [interpreter, *sys.argv])
+
 from testing.peers.debezium import cases_pipelines, cases_values
 from testing.peers.debezium.case import Case
 from testing.peers.debezium.comparison import Record, Report
@@ -36,13 +44,6 @@ from testing.support import processes
 from testing.support.postgres import Postgres
 from testing.support.server import build
 from testing.support.waiting import wait_until
-
-if __name__ == "__main__" and not find_spec("confluent_kafka"):
-    from testing.peers.kafka_clients.clients import PYTHON
-    from testing.support.packages import python_with
-
-    interpreter = python_with(PYTHON["confluent-kafka-python"][1])
-    os.execv(interpreter, [interpreter, *sys.argv])
 
 CASES = [*cases_pipelines.CASES, *cases_values.CASES]
 CONCURRENT_CASES = 10

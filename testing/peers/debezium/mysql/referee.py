@@ -25,6 +25,14 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+# The imports after this block need confluent_kafka.
+if __name__ == "__main__" and not find_spec("confluent_kafka"):
+    from testing.peers.kafka_clients.clients import PYTHON
+    from testing.support.packages import python_with
+
+    interpreter = python_with(PYTHON["confluent-kafka-python"][1])
+    os.execv(interpreter, [interpreter, *sys.argv])
+
 from testing.peers.debezium.comparison import Record, Report
 from testing.peers.debezium.decode import document
 from testing.peers.debezium.mysql.referee_cases import CASES, Case
@@ -38,13 +46,6 @@ from testing.support.mysql import CAPTURE, Database
 from testing.support.paths import DEBEZIUM_SCRIPT, MYSQL_SCRIPT
 from testing.support.server import build
 from testing.support.waiting import wait_until
-
-if __name__ == "__main__" and not find_spec("confluent_kafka"):
-    from testing.peers.kafka_clients.clients import PYTHON
-    from testing.support.packages import python_with
-
-    interpreter = python_with(PYTHON["confluent-kafka-python"][1])
-    os.execv(interpreter, [interpreter, *sys.argv])
 
 DEFAULT_RELEASE = "9.6"
 TIMEOUT = int(os.environ.get("COMPAT_TIMEOUT", "180"))

@@ -22,6 +22,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from testing.support.sqlserver_database import Double, restart_with_packages
+
+# The imports after this block need the packages.
+if __name__ == "__main__":
+    restart_with_packages()
+
 from testing.e2e.sqlserver.sqlserver_pipeline import create_at
 from testing.peers.debezium.comparison import Record, Report
 from testing.peers.debezium.decode import document
@@ -32,11 +38,7 @@ from testing.peers.debezium.topics import RawRecord, read_all
 from testing.support import processes
 from testing.support.paths import DEBEZIUM_SCRIPT
 from testing.support.server import build
-from testing.support.sqlserver_database import Double, restart_with_packages
 from testing.support.waiting import wait_until
-
-if __name__ == "__main__":
-    restart_with_packages()
 
 TIMEOUT = int(os.environ.get("COMPAT_TIMEOUT", "180"))
 # A snapshot reads zz_marker after all other tables with rows. The first row of the table `final` ends Keys.java.
