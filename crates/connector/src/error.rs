@@ -37,7 +37,7 @@ pub const CONNECTOR_NAME: &str = "<connector>";
 /// The remedy of an error that is retried automatically.
 pub const BY_ITSELF: &str = "nothing yet: the task retries automatically";
 
-/// An error with the parts that rule U3 requires.
+/// An error with a code, a cause, a note on what is safe, and a remedy (rule U3).
 #[derive(Clone, Debug)]
 pub struct ConnectorError {
     /// Stable code, such as `PG_SLOT_MISSING`.

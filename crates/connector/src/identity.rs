@@ -11,7 +11,8 @@ pub struct TableIdentity {
     /// The table's id. It survives a rename and is never used for another table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// Orders the descriptions that have this id. Versions cannot, because each name has its own.
+    /// A counter that orders the descriptions of this table id. The version cannot do that, because
+    /// it is counted for each table name.
     pub revision: u32,
     /// The partitioned tables that contain this table, nearest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -25,8 +26,8 @@ pub struct TableIdentity {
     /// Whether the table was dropped. Such a description repeats the table's last columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_dropped: bool,
-    /// Whether the name already meant another table when this one was dropped. Lookups by name must
-    /// skip such a description.
+    /// Whether another table had already taken this table's name when it was dropped. Lookups by
+    /// name must skip such a description.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
 }
@@ -46,8 +47,8 @@ pub struct Parent {
     /// The partitioned table's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The rows that belong to this parent's child. `None` if they are unknown, or if the partition
-    /// key is an expression or a hidden column.
+    /// The bounds of the parent's direct child that contains this table. `None` if they are
+    /// unknown, or if the partition key is an expression or a hidden column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bounds: Option<Bounds>,
 }
@@ -56,7 +57,7 @@ pub struct Parent {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Bounds {
-    /// A range of keys, compared column by column.
+    /// A range partition. Its limits are compared column by column.
     Range {
         /// The columns of the partition key.
         columns: Vec<String>,
@@ -65,14 +66,15 @@ pub enum Bounds {
         /// The exclusive upper limit of each column.
         to: Vec<Limit>,
     },
-    /// A list of keys.
+    /// A list partition, which holds the listed values.
     List {
         /// The column of the partition key.
         column: String,
         /// The values. `None` is NULL.
         values: Vec<Option<String>>,
     },
-    /// The keys whose hash leaves a remainder.
+    /// A hash partition: it holds the rows for which the key's hash, divided by `modulus`, leaves
+    /// `remainder`.
     Hash {
         /// The columns of the partition key.
         columns: Vec<String>,
@@ -81,7 +83,7 @@ pub enum Bounds {
         /// The remainder.
         remainder: u32,
     },
-    /// The keys that no sibling holds.
+    /// The default partition, which holds the rows that fit no other partition of the same parent.
     Default {
         /// The columns of the partition key.
         columns: Vec<String>,
@@ -129,13 +131,14 @@ pub struct HiddenColumn {
     pub position: Option<usize>,
     /// Whether records leave the column out. Otherwise they show it masked or truncated.
     pub is_excluded: bool,
-    /// The names that an exclusion or a mask has matched.
+    /// The present and former names of the column that an exclusion or a mask has matched.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub matched: Vec<QualifiedColumn>,
-    /// The names that an include list has omitted.
+    /// The present and former names of the column that an include list has left out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlisted: Vec<QualifiedColumn>,
-    /// The name under which the column was delivered, if the include list still has only that one.
+    /// The column's former name, if it was delivered under that name and the include list lacks its
+    /// new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed_as: Option<QualifiedColumn>,
     /// The hidden columns whose values this column may hold: it may be one of them under another

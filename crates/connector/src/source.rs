@@ -326,7 +326,7 @@ pub trait SourceConnector: Send + Sync {
     fn fingerprint(&self, config: &Config) -> String;
 
     /// Returns the offset before the transaction that `offset` is inside, or `None` if `offset` is
-    /// between transactions. After a fingerprint change the task starts from the returned offset.
+    /// between transactions. The task starts there if the set of captured data has changed.
     fn before_open_transaction(&self, offset: &SourceOffset) -> Option<SourceOffset>;
 
     /// Describes a stored offset for the offsets API: what is safe, and where a restart resumes.

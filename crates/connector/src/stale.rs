@@ -1,6 +1,6 @@
 //! Tables whose consumers have a wrong copy.
 
-/// A table whose consumers' copy differs from the source until an operator requests a snapshot.
+/// A table of which consumers have wrong rows until an operator requests a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StaleTable {
     /// The table's name, in the form that a snapshot request accepts.

@@ -15,8 +15,8 @@ pub struct UrlSettings {
 
 /// A source's URL syntax. No method contacts the database.
 pub trait UrlForm: Send + Sync {
-    /// Returns the accepted schemes, the canonical one first. Each is also a `connector.class`,
-    /// unless [`Self::defaults`] sets another.
+    /// Returns the accepted URL schemes, with the canonical one first. A scheme also serves as the
+    /// `connector.class`, unless [`Self::defaults`] sets that key.
     fn schemes(&self) -> &'static [&'static str];
 
     /// Returns an example of the syntax, for error messages.
@@ -42,12 +42,14 @@ pub trait UrlForm: Send + Sync {
     /// names are in the database's own notation, and `*` stands for any text.
     fn table_settings(&self, database: &str, tables: &[String]) -> BTreeMap<String, String>;
 
-    /// Returns further settings of a new connector with this name. The default has none.
+    /// Returns the settings that a new connector with this name gets in addition to those of its
+    /// URL.
     fn defaults(&self, _connector: &str) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
 
-    /// Returns a sentence about the changes that are committed while the connector is not running.
+    /// Returns a sentence that tells the user how long the database keeps changes while the
+    /// connector is not running.
     fn retention_note(&self) -> &'static str;
 
     /// Returns true if the database keeps something for the connector, such as a replication slot,
