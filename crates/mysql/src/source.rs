@@ -19,7 +19,7 @@ use crate::tracking::{Captured, Cursor, Header, Known, Tracker};
 /// The longest wait for more of the log while the stream catches up.
 const WAIT: Duration = Duration::from_millis(50);
 
-/// The output, the offset, the stored state and the jobs.
+/// The shared state of a running task: its output, offset, stored state and snapshot jobs.
 pub(crate) type Context = source::Context<MySqlSource>;
 
 /// One reader of a server's binary log.

@@ -21,15 +21,16 @@ use crate::offset::{Location, Start};
 /// Scan duration after which the server may be about to close the idle session.
 const LONG_SCAN: Duration = Duration::from_secs(30);
 
-/// A table at the end of the log.
+/// The name that a table has at the end of the binary log, and the alterations made to the table
+/// since an earlier position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Successor {
     name: TableName,
     alterations: Vec<Alteration>,
 }
 
-/// The dictionary's entry for a table, and the statements that have changed the table since an
-/// earlier point of the log.
+/// A table's current entry in the server's data dictionary, and the alterations logged for the
+/// table since an earlier position in the binary log.
 #[derive(Debug)]
 pub(crate) struct Outlook {
     pub(crate) current: DictionaryLookup,
@@ -40,7 +41,7 @@ pub(crate) struct Outlook {
 struct Pending {
     /// The end of the statement's transaction.
     end: Location,
-    /// The place among the effects on all tables.
+    /// The sequence number of this effect among the scanned effects on all tables.
     number: usize,
     effect: Effect,
 }
@@ -87,7 +88,8 @@ impl Lookahead {
         Ok(Some((text, effects)))
     }
 
-    /// Looks up the table that had this name at `start`. Returns `None` if it has been dropped.
+    /// Looks up the table that had this name at `start`, following later renames and collecting
+    /// later alterations. Returns `None` if the table has since been dropped.
     pub(crate) async fn outlook(
         &mut self,
         endpoint: &Endpoint,

@@ -66,7 +66,8 @@ impl Catalog {
         listed_definition(self.session().await?, name).await
     }
 
-    /// Looks up the table that had this name at `start`. Returns `None` if it has been dropped.
+    /// Looks up the table that had this name at `start`, following later renames and collecting
+    /// later alterations. Returns `None` if the table has since been dropped.
     pub(crate) async fn outlook(
         &mut self,
         name: &TableName,

@@ -19,7 +19,7 @@ use crate::schema::{Definition, Image, Kind, Layout};
 use crate::settings::Settings;
 use crate::source::Context;
 
-/// One version of a table, prepared for encoding its rows as records.
+/// One version of a table's schema, prepared for encoding the table's rows as records.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) name: TableName,
@@ -28,8 +28,9 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Returns a table for records that have no rows. They name no version if the newest one under
-    /// this name belongs to a table that was renamed.
+    /// Returns a `Table` for records without row data, such as `ddl` and gap records. Its schema
+    /// version is 0 if there is no description under this name, or if the newest one belongs to a
+    /// table that was renamed.
     pub(crate) fn without_columns(cx: &mut Context, name: &TableName) -> Result<Self> {
         let (output, current) = (&mut cx.output, cx.state.tables().get(name));
         let id = current.and_then(|known| known.definition()).map(|table| &table.id);
@@ -64,7 +65,8 @@ pub(crate) fn topic(output: &mut Output, name: &TableName) -> Result<Arc<str>> {
     output.topic(name).map_err(|error| ConnectorError { remedy: remedy.to_owned(), ..error })
 }
 
-/// A table's columns and record key under the connector's column rules.
+/// A table's columns and record key after applying the column rules: the settings that exclude or
+/// mask columns, or choose the key.
 pub(crate) struct Shape<'a> {
     name: &'a TableName,
     definition: &'a Definition,
@@ -73,7 +75,7 @@ pub(crate) struct Shape<'a> {
     pub(crate) followed: Followed,
 }
 
-/// A table version, and its difference from the one that consumers have.
+/// A version of a table's schema, and its difference from the version that consumers last received.
 pub(crate) struct Described {
     pub(crate) table: Table,
     pub(crate) change: Option<SchemaChange>,
@@ -82,7 +84,8 @@ pub(crate) struct Described {
 }
 
 impl<'a> Shape<'a> {
-    /// Applies the rules, including those that hid a column under an earlier name (rule R10).
+    /// Applies the configured column rules to `definition`. A column that was excluded or masked
+    /// under an earlier name stays hidden after a rename (rule R10).
     pub(crate) fn new(
         settings: &Settings,
         history: &SchemaHistory,
@@ -129,7 +132,8 @@ impl<'a> Shape<'a> {
         self.followed.rules.hides(&self.name.plain(), &self.columns[index])
     }
 
-    /// Rejects a rule that hides a key column. Snapshots store the table's own key as their progress.
+    /// Fails if a column rule masks or excludes a key column. This includes the table's own key,
+    /// because snapshots store its values to track their progress.
     pub(crate) fn check(&self) -> Result<()> {
         let mut keys = self.definition.key_indexes().into_iter().chain(self.key.iter().copied());
         let Some(index) = keys.find(|index| self.hides(*index)) else { return Ok(()) };
@@ -139,7 +143,8 @@ impl<'a> Shape<'a> {
         )))
     }
 
-    /// Returns the table's version at a point, and appends its description if it is new (rule R4).
+    /// Returns the table's schema version at the position `at`, and appends a table description to
+    /// `output` if that version is new (rule R4).
     pub(crate) fn describe(
         self,
         settings: &Settings,
@@ -182,7 +187,9 @@ impl<'a> Shape<'a> {
     }
 }
 
-/// Returns the other tables whose exclusions and masks apply, because this table holds their rows.
+/// Returns the names of other tables whose column exclusions and masks also apply to this table:
+/// its name before it was replaced and, for a work table of an online schema change, the possible
+/// names of the original.
 fn related_tables(name: &TableName, definition: &Definition) -> Vec<String> {
     let mut related = Vec::from_iter(definition.former_name.clone());
     if WorkTable::recognize(Engine::MySql, &name.database, &name.table).is_some() {

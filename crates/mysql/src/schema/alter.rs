@@ -102,7 +102,8 @@ impl Definition {
         Some(new.linked())
     }
 
-    /// Applies the second half of a clause: `FIRST` and `AFTER` refer to the new names.
+    /// Adds or moves a column as `edit` requires. This runs after drops and renames have been
+    /// applied, because `FIRST` and `AFTER` refer to the new column names.
     fn add_or_move(&mut self, edit: &ColumnEdit, old: &Self, origin: &str) -> Option<()> {
         let (column, spec) = match edit {
             ColumnEdit::Add { name, is_conditional: true, .. }
@@ -133,8 +134,9 @@ impl Definition {
         Some(())
     }
 
-    /// Completes this definition from the dictionary's `current` one, which the `later` statements
-    /// produced. Returns `None` if those statements do not lead from one to the other.
+    /// Fills in this definition's details from `current`, the definition in the data dictionary.
+    /// `later` lists the alterations logged between the two. Returns `None` if applying `later` to
+    /// this definition does not give the column names of `current`.
     pub(crate) fn refined(&self, later: &[Alteration], current: &Self) -> Option<Self> {
         let (mut last, mut retyped) = (self.clone(), HashSet::new());
         for (number, alteration) in later.iter().enumerate() {
@@ -213,8 +215,9 @@ impl Definition {
         Some(definition)
     }
 
-    /// Takes the table's id from `prior`, and the id of each column that has the same name and the
-    /// same place among the common names. The other columns get new ids from `origin`.
+    /// Assigns table and column ids, reusing those of the earlier definition `prior`. A column
+    /// keeps its id if it has the same name and the same position among the columns that both
+    /// definitions share. Other columns get new ids derived from `origin`.
     ///
     /// A column that seems to have moved may instead have swapped its name with another.
     pub(crate) fn adopt(mut self, prior: &Self, origin: &str) -> Self {
@@ -234,8 +237,9 @@ impl Definition {
         Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }.linked()
     }
 
-    /// Returns the columns that may be a restricted column of `prior` whose name is gone. Drops move
-    /// such a column to the left, and a rename can give it the name of a dropped one (rule R10).
+    /// Returns the names of columns that could be an excluded or masked column of `prior` under a
+    /// new name. Several can qualify, because dropping columns shifts the hidden column to the
+    /// left, and a rename can give it the name of a dropped column (rule R10).
     fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
         let drops = prior.visible().count().saturating_sub(self.visible().count());
         let mut suspects = Vec::new();

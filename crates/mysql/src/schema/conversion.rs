@@ -5,8 +5,8 @@ use super::{Column, Definition, Kind};
 use crate::binlog::statement::{Alteration, ColumnEdit};
 
 impl Definition {
-    /// Returns the reason for which consumers' rows are wrong after `alteration` changed this
-    /// definition to `new`, if they are.
+    /// Returns the reason that rows already delivered to consumers are wrong after `alteration`
+    /// changes this definition to `new`. Returns `None` if the rows are still correct.
     pub(crate) fn invalidated_by(&self, new: &Self, alteration: &Alteration) -> Option<String> {
         for column in new.visible() {
             let name = &column.name;
@@ -37,8 +37,8 @@ impl Definition {
         (!key.eq(new.key.iter().cloned().map(Some))).then(|| "its key changed".to_owned())
     }
 
-    /// Returns true if a column of `new` takes a name that another column has or had. Consumers that
-    /// know only names then have the other column's values under it.
+    /// Returns true if a column of `new` takes a name that another column has or had. Consumers
+    /// that identify columns by name would then hold the other column's values under that name.
     pub(crate) fn has_name_reused_by(&self, new: &Self) -> bool {
         new.visible().any(|column| match self.position(&column.name) {
             Some(index) => self.columns[index].id != column.id,

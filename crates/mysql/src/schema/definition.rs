@@ -160,7 +160,8 @@ pub(crate) fn literals(text: &str) -> Vec<String> {
 /// One column of a row image.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Column {
-    /// The id that the column keeps through renames. The dictionary and release 0.2.0 have none.
+    /// The column's id, which survives renames. `None` in definitions read from the data dictionary
+    /// or stored by release 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     pub(crate) name: String,
@@ -263,7 +264,8 @@ impl Column {
 /// The columns of a table in the order of its row images.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Definition {
-    /// The id that the table keeps through renames. The dictionary and release 0.2.0 have none.
+    /// The table's id, which survives renames. `None` in definitions read from the data dictionary
+    /// or stored by release 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     pub(crate) columns: Vec<Column>,
@@ -281,14 +283,15 @@ pub struct Definition {
     /// The names, in lower case, that dropped or renamed columns had and that no column has now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) vacant_names: Vec<String>,
-    /// The ids of columns whose rule was removed while DDL was still unread. They stay hidden until
-    /// the stream has reached their present names, which a new rule may match.
+    /// The ids of columns whose exclusion or mask was removed while DDL was still unread. They stay
+    /// hidden until the stream has reached their current names, which a new column rule may match.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) withheld: Vec<String>,
-    /// The ids of the columns that a rule excludes or masks.
+    /// The ids of the columns that the connector's settings exclude or mask.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) restricted: Vec<String>,
-    /// The name whose column rules still apply to a table that another table replaced.
+    /// The name that this table had before another table replaced it. Column exclusions and masks
+    /// for that name still apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,
     /// Whether even the names and the order of the columns are estimates.

@@ -16,7 +16,8 @@ use crate::schema::Layout;
 use crate::source::Context;
 use crate::tracking::{Began, Intent, Job, Reach, next_point, table_read};
 
-/// The records of one step, which share a position in the log.
+/// A writer for the records of one snapshot step, such as one chunk of rows. All these records
+/// share one source position.
 pub(super) struct Batch {
     table: Table,
     location: Location,
@@ -31,8 +32,9 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Stores the intent to write a step's records, after which the changes within `reach` are
-    /// delivered. The first step of a job also writes the table's begin mark.
+    /// Starts a batch, after storing an `Intent` so that a restart can detect an interrupted write.
+    /// From then on, changes to keys within `reach` are delivered. The first batch of a snapshot
+    /// also writes the table's begin mark.
     pub(super) async fn begin(
         cx: &mut Context,
         location: &Location,

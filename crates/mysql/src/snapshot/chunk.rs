@@ -17,7 +17,8 @@ pub(super) struct Fetched {
     pub(super) is_last: bool,
 }
 
-/// A chunk as of the stream's position.
+/// One chunk of a table's rows, brought up to date with the changes streamed while the chunk was
+/// read.
 pub(super) struct Chunk {
     pub(super) rows: Vec<OwnedRow>,
     /// The key after which the next chunk begins.
@@ -27,7 +28,7 @@ pub(super) struct Chunk {
     pub(super) is_last: bool,
 }
 
-/// Returns true if the job leaves out the changes of keys that it has yet to read.
+/// Returns true if streamed changes are left out for keys that the snapshot `job` has not read yet.
 pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
     job.cursor.reach != Reach::All
         && Order::of(definition) == Order::Known
@@ -35,7 +36,8 @@ pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
 }
 
 impl Fetched {
-    /// Returns the number of such rows that fill half a chunk.
+    /// Returns the row limit for the next chunk: the number of rows of this chunk's row size that
+    /// fill half a chunk.
     pub(super) fn next_limit(&self) -> usize {
         let row_bytes = (self.bytes / self.rows.len().max(1)).max(1);
         (MAX_CHUNK_BYTES / 2 / row_bytes).max(1)

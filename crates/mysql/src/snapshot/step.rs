@@ -16,7 +16,7 @@ use crate::tracking::{Job, Known, Reach, Vantage, end_jobs, next_point, restart,
 /// The server's error for a table whose tablespace is discarded.
 const DISCARDED: u16 = 1814;
 
-/// The next step of a table's current job.
+/// The next unit of work in a table's current snapshot, such as reading one chunk.
 pub(crate) struct Step<'a> {
     pub(crate) source: &'a mut MySqlSource,
     pub(crate) name: &'a TableName,

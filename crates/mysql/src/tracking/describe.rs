@@ -18,13 +18,16 @@ use crate::source::Context;
 /// A position that sorts after that of every description.
 const NEWEST: &str = "~~";
 
-/// The prefix of the positions in table descriptions. A reset or another server starts its
-/// positions over, so each new binary log gets a prefix that sorts after the earlier ones.
+/// A counter that prefixes the positions in table descriptions. Binary log positions start over
+/// after a reset or a switch to another server, so the counter is then incremented to make new
+/// descriptions sort after older ones.
 #[derive(Debug, Default)]
 pub(crate) struct Era(u32);
 
 impl Era {
-    /// Returns the era of the binary log that ends at `end`.
+    /// Returns the position prefix for the binary log that ends at `end`. This is the prefix of the
+    /// newest description in `history`, incremented if the log was reset or belongs to another
+    /// server.
     pub(crate) fn of(history: &SchemaHistory, end: &Location, is_other_server: bool) -> Self {
         let newest = history.tables().filter_map(|table| history.newest(table));
         let Some(newest) = newest.map(|table| table.from_position.clone()).max() else {
@@ -45,26 +48,29 @@ impl Era {
     }
 }
 
-/// Returns the position of the next step at `location`. It sorts after the transaction that ends
-/// there, and before the next one.
+/// Returns the position that `next_point` would allocate, without allocating it. The position sorts
+/// after the transaction that ends at `location`, and before the next transaction.
 fn peek_point(cx: &Context, location: &Location) -> String {
     format!("{}s{:08}", location.sortable(), cx.state.header().own.steps + 1)
 }
 
-/// Takes the position of the next step at `location`.
+/// Allocates a unique position for records written between two transactions at `location`, such as
+/// a snapshot chunk or a table description.
 pub(crate) fn next_point(cx: &mut Context, location: &Location) -> String {
     let point = peek_point(cx, location);
     cx.state.header_mut().own.steps += 1;
     point
 }
 
-/// Returns the change unless it is a table's first description, which rows and snapshots imply.
+/// Returns the schema change to report in a `ddl` record, if any. A table's first description is
+/// not reported, because its rows or snapshot already imply that it exists.
 fn announced(described: &Described) -> Option<&SchemaChange> {
     described.change.as_ref().filter(|change| !change.is_creation())
 }
 
 impl Tracker {
-    /// Applies the column rules as they are after all stored descriptions.
+    /// Applies the column exclusions and masks to `definition`, taking into account every table
+    /// description stored so far.
     pub(crate) fn newest_shape<'a>(
         cx: &Context,
         name: &'a TableName,
@@ -91,7 +97,8 @@ impl Tracker {
         cx.state.set_table(name, known);
     }
 
-    /// Describes a table at the next event of a transaction.
+    /// Returns the table's schema version as of the next event of the transaction `open`, and
+    /// writes a table description if the version is new.
     pub(super) fn describe_in(
         &mut self,
         cx: &mut Context,
@@ -105,7 +112,8 @@ impl Tracker {
         shape.describe(&cx.settings, &mut cx.output, at, open.after(open.index))
     }
 
-    /// Returns the table version for the rows of `event`, after a `ddl` record if consumers lack it.
+    /// Returns the schema version for encoding the rows of `event`. First writes a `ddl` record if
+    /// the schema differs from the one that consumers last received.
     pub(crate) fn table_for_rows(
         &mut self,
         cx: &mut Context,
@@ -121,7 +129,8 @@ impl Tracker {
         Ok(described.table)
     }
 
-    /// Returns the table version between two transactions, after a `ddl` record if consumers lack it.
+    /// Returns the table's schema version at `location`, between two transactions. On a trail, also
+    /// writes a `ddl` record if the schema differs from the one that consumers last received.
     pub(crate) fn table_at(
         &self,
         cx: &mut Context,
@@ -148,8 +157,9 @@ impl Tracker {
         Ok(described)
     }
 
-    /// Brings the descriptions up to date with the stored definitions and the column rules. A table
-    /// with hidden columns is described even without rows, so that the rules can follow its renames.
+    /// Updates the table descriptions to match the stored definitions and the column exclusions and
+    /// masks. A table with hidden columns is described even if it has delivered no rows, so that
+    /// those columns stay hidden after a rename.
     pub(crate) fn describe_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         for (name, known) in cx.state.tables().clone() {
             let Some(definition) = known.traced() else { continue };
@@ -173,8 +183,9 @@ impl Tracker {
         Ok(())
     }
 
-    /// Responds to changed column rules. The result must be stored before the tables are described,
-    /// because a new description no longer shows that a column was hidden.
+    /// Marks a table as stale if a settings change has revealed a column that was excluded or
+    /// masked. The result must be stored before the tables are described, because a new description
+    /// no longer shows that the column was hidden.
     pub(super) async fn review_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         for (name, known) in cx.state.tables().clone() {
             let Some(definition) = known.traced() else { continue };
@@ -191,7 +202,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// Releases a table's withheld columns if the dictionary has the same columns under this name.
+    /// Stops hiding the columns in `Definition::withheld` once the table's stored definition
+    /// matches its entry in the data dictionary.
     pub(super) async fn release_withheld(
         &mut self,
         cx: &mut Context,
@@ -218,7 +230,8 @@ impl Tracker {
         Shape::new(&cx.settings, &cx.output.history, name, definition, at)
     }
 
-    /// Shows the warnings about a table's hidden columns, and responds to those that are revealed.
+    /// Updates the warnings about a table's excluded or masked columns, and treats the table as
+    /// stale if such a column is no longer hidden.
     fn review(
         &mut self,
         cx: &mut Context,

@@ -8,16 +8,19 @@ use crate::binlog::statement::Alteration;
 use crate::catalog::{DictionaryLookup, Outlook};
 use crate::schema::{Column, Definition, Kind};
 
-/// The reason for a second read after a change that no logged statement explains.
+/// The reason reported for a stale table whose definition changed without a statement in the binary
+/// log.
 pub(crate) const UNLOGGED: &str = "its definition changed without a logged statement";
 
-/// A captured table at the stream's position. The JSON is a stored format.
+/// The connector's knowledge of a captured table's definition at the stream's position. The JSON is
+/// a stored format.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Known {
     /// The definition in force.
     Exact(Definition),
-    /// A definition with estimates in it. It only supplements table maps that have column names.
+    /// A definition in which column types or names are estimates. It is used only to add details to
+    /// table map events that carry column names.
     Later(Definition),
     /// Release 0.2.0 stored this for a table whose definition it could not read.
     Unknown,
@@ -61,7 +64,7 @@ impl Known {
         }
     }
 
-    /// Returns the definition if the names and the order of its columns are proved.
+    /// Returns the definition, unless the names and the order of its columns are only estimates.
     pub(crate) fn traced(&self) -> Option<&Definition> {
         self.definition().filter(|definition| !definition.is_untraced)
     }
@@ -77,8 +80,10 @@ impl Known {
         Some(Self::of(definition.adopt(prior, origin)))
     }
 
-    /// Determines a table's definition at a point of the log. `predicted` is the result of the logged
-    /// statements, if they could be followed. Otherwise ids come from `prior`, or else from `origin`.
+    /// Determines a table's definition at a position in the binary log. `predicted` is the result
+    /// of applying the logged DDL, if that was possible, and is checked against the data dictionary
+    /// entry in `outlook`. Without a prediction, ids are reused from `prior`. New ids are derived
+    /// from `origin`.
     pub(crate) fn settle(
         predicted: Option<Definition>,
         prior: &Definition,
@@ -127,7 +132,8 @@ impl Known {
         }
     }
 
-    /// Compares this definition with the dictionary, allowing for the statements in between.
+    /// Compares this stored definition with the data dictionary entry in `outlook`, allowing for
+    /// DDL logged between the stream's position and the dictionary lookup.
     pub(crate) fn drift(&self, outlook: Option<&Outlook>, origin: &str) -> Drift {
         let (Some(own), Some(found)) = (self.definition(), outlook) else { return Drift::None };
         match found.current {

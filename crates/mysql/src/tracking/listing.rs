@@ -21,7 +21,7 @@ pub(super) const APPEARED: &str = "it appeared without a statement that the conn
 
 const GONE: &str = "it was dropped or renamed without a statement that the connector read";
 
-/// The point of the log from which the tables are compared.
+/// The binary log position at which stored table definitions are compared with the data dictionary.
 pub(crate) struct Vantage {
     pub(crate) location: Location,
     pub(crate) start: Start,
@@ -30,7 +30,8 @@ pub(crate) struct Vantage {
 }
 
 impl Vantage {
-    /// Returns the vantage of a stream that has just caught up.
+    /// Returns the comparison position for a stream that has just reached the end of the binary log
+    /// at `location`.
     pub(crate) fn current(location: &Location) -> Self {
         Self {
             location: location.clone(),
@@ -45,14 +46,15 @@ impl Vantage {
     }
 }
 
-/// The treatment of a captured table that the state does not have.
+/// The way to handle a captured table that is not yet in the connector's stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Newcomer {
     /// The connector is new or selects other tables, so the table gets its first snapshot.
     First,
     /// The offset was imported, and consumers have the table's rows already.
     Imported,
-    /// The table is read unless the stream is still to see it created.
+    /// The table appeared since the last listing. It gets a snapshot, unless the statement that
+    /// creates it may still be ahead in the stream.
     Appeared,
 }
 
@@ -66,7 +68,8 @@ impl CapturedTables<TableName> for Captured<'_> {
     }
 }
 
-/// Returns the ids that consumers know under a name, or none if that table is dropped or renamed.
+/// Returns the table and column ids from the newest description under `name`. The result is empty
+/// if there is no description, or if that table has been dropped or renamed.
 pub(super) fn described_table(cx: &Context, name: &TableName) -> Definition {
     let history = &cx.output.history;
     let newest = history.newest(&name.to_string()).filter(|newest| {
@@ -259,8 +262,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// Removes the rows of the tables that consumers know and that were dropped before the connector
-    /// started over.
+    /// Tells consumers to remove the rows of previously delivered tables that were dropped before
+    /// the connector started over.
     async fn empty_missing_tables(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
         for description in cx.output.history.current() {
             let Some(name) = TableName::parse(&description.table) else { continue };

@@ -39,8 +39,8 @@ pub(crate) enum MappedRows {
     Decoded(Box<Layout>),
     /// The rows belong to a sequence and are not delivered.
     Ignored,
-    /// The names of the columns are unknown. If no change of the table explains that, the rows
-    /// contradict the dictionary.
+    /// The column names could not be determined. `is_explained` is true if a change to the table
+    /// accounts for this. Otherwise the rows contradict the data dictionary.
     Unnamed {
         is_explained: bool,
     },
@@ -221,8 +221,9 @@ impl Tracker {
     }
 }
 
-/// Decides which definition the rows of a table map have. An unlogged change has no place in the
-/// log, so rows that fit the definitions on both sides of it are never guessed at.
+/// Decides which definition applies to the rows that follow a table map. An unlogged `ALTER TABLE`
+/// has no position in the binary log, so if the rows fit both the old and the new definition and
+/// would decode differently, neither is chosen.
 fn compare(
     map: &TableMap,
     known: &Known,

@@ -5,10 +5,11 @@ use crate::binlog::statement::{Alteration, Effect};
 use crate::name::TableName;
 use crate::schema::Definition;
 
-/// The meaning of a name after a statement.
+/// The object that a table name refers to after a statement, if any.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
-    /// The table that had this name before the statement. It may be the same name.
+    /// The name refers to an existing table. The field is that table's name before the statement,
+    /// which is the same unless it was renamed.
     Was(TableName),
     /// A new table. The flag is false if the statement does not list its columns.
     Created {
@@ -30,7 +31,8 @@ pub(crate) struct TableChange {
     pub(crate) replaces_rows: bool,
 }
 
-/// The changes of one statement, in an order in which a name is free before a table takes it.
+/// The changes that one statement makes, one for each table name. They are ordered so that a name
+/// is freed before another table takes it.
 #[derive(Debug, Default)]
 pub(crate) struct Plan(pub(crate) Vec<TableChange>);
 
@@ -110,7 +112,8 @@ impl TableChange {
         matches!(self.fate, Fate::Dropped | Fate::RenamedAway)
     }
 
-    /// Returns the reason for which consumers' rows under this name belong to another table.
+    /// Returns the reason to report when this name now refers to a different table than the one
+    /// whose rows consumers hold.
     pub(crate) const fn replacement_reason(&self) -> &'static str {
         match self.fate {
             Fate::Created { .. } => "it was created again",
@@ -118,7 +121,8 @@ impl TableChange {
         }
     }
 
-    /// Returns the definition that the statement gives the table, as far as its text tells.
+    /// Returns the table's definition after the statement, derived from the statement's text and
+    /// the earlier definition `source`. Returns `None` if these do not determine it.
     pub(crate) fn predict(&self, source: Option<&Known>, origin: &str) -> Option<Definition> {
         match self.fate {
             Fate::Created { has_columns: true } => {
@@ -129,8 +133,8 @@ impl TableChange {
         }
     }
 
-    /// Returns the reason for which consumers' rows of an existing table are wrong after the
-    /// statement, if they are (rule R7).
+    /// Returns the reason that the statement makes an existing table's already delivered rows wrong
+    /// (rule R7). Returns `None` if the rows are still correct.
     pub(crate) fn stale_reason(
         &self,
         old: &Known,
@@ -165,7 +169,7 @@ pub(crate) enum Consumers {
     OfTopics,
     /// By the names in a trail.
     ByName,
-    /// By the ids in a trail, so that a rename needs no second read.
+    /// By the table and column ids in a trail, so that a rename needs no new snapshot.
     ById,
 }
 

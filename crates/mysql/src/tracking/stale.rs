@@ -26,7 +26,8 @@ pub(super) struct Notice {
     pub(super) until: Instant,
 }
 
-/// The finding that consumers' copies of a table are wrong.
+/// A report that the rows which consumers hold for a table no longer match the source, and the way
+/// to handle that.
 pub(super) struct Stale {
     pub(super) code: &'static str,
     /// The cause, for the snapshot report.
@@ -52,7 +53,8 @@ impl Stale {
         }
     }
 
-    /// Warns instead of stopping the task, for a finding that the operator's own action caused.
+    /// Downgrades the `Fail` handling to `Warn`. Used when the operator's own action made the table
+    /// stale.
     pub(super) fn lenient(self) -> Self {
         let is_fail = self.handling == ChangeHandling::Fail;
         Self { handling: if is_fail { ChangeHandling::Warn } else { self.handling }, ..self }
@@ -101,7 +103,8 @@ pub(crate) fn queue_again(cx: &mut Context, name: &TableName, reason: &str) {
     cx.jobs.queue(name, Job { reason, condition, ..Job::default() });
 }
 
-/// Ends the jobs of a table that has lost its name. Only the outcome of a request is kept.
+/// Ends the snapshot jobs of a table that was dropped or renamed. The outcome of the last job is
+/// kept only if that snapshot was explicitly requested.
 pub(crate) fn end_jobs(cx: &mut Context, name: &TableName) {
     while cx.jobs.job(name).is_some() {
         cx.jobs.end(name, Ending::Failed, Some("it was dropped or renamed".to_owned()));
@@ -132,7 +135,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// Responds to changes that cannot be delivered, and marks their place with a gap (rule R5).
+    /// Skips changes that cannot be delivered and treats their table as stale. On a trail, writes a
+    /// gap record in their place, once per table and transaction (rule R5).
     pub(super) fn leave_out(
         &mut self,
         cx: &mut Context,
@@ -163,8 +167,9 @@ impl Tracker {
         open.emit(cx, &table, op, event, 0)
     }
 
-    /// Forgets a name that has no table any more. `stale` says how to remove the rows that consumers
-    /// have under it, and is `None` if they need no removal.
+    /// Removes the state for a table name after its table was dropped or renamed. `stale`
+    /// determines how to handle the rows that consumers hold under the name, and is `None` if those
+    /// rows need no removal.
     pub(super) fn vacate(
         &mut self,
         cx: &mut Context,

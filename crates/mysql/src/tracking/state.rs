@@ -11,12 +11,14 @@ use crate::schema::Definition;
 /// The state that belongs to no captured table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Header {
-    /// The fingerprint of the settings under which the tables were listed.
+    /// The fingerprint of the settings that were in effect when the captured tables were last
+    /// listed.
     pub(crate) fingerprint: String,
-    /// The number of snapshot steps so far. It distinguishes steps at the same log location.
+    /// The number of positions allocated between transactions, as for snapshot chunks. It keeps
+    /// positions at the same binary log location distinct.
     pub(crate) steps: u64,
-    /// The tables with hidden columns that were renamed to a name that is not captured. They keep
-    /// their ids, so that those columns stay hidden if they return.
+    /// Tables with excluded or masked columns that were renamed to a name that is not captured.
+    /// They keep their ids, so that the columns stay hidden if the table is captured again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) departed: BTreeMap<String, Definition>,
 }
@@ -32,7 +34,8 @@ pub(crate) enum Reach {
     All,
 }
 
-/// A chunk whose records may be in the log. It is stored before the first of them is written.
+/// A note that a snapshot chunk is about to be written. It is stored before the chunk's first
+/// record, so a restart knows that some of the records may be in the log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Intent {
     /// The position that the chunk's records carry.
@@ -68,7 +71,8 @@ pub(crate) type Job = source::Job<Cursor>;
 /// The progress of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Whether rows were delivered before this reading, so that the topic may have vanished keys.
+    /// Whether rows were delivered before this snapshot, so that the topic may hold keys that no
+    /// longer exist in the table.
     pub(crate) is_repeat: bool,
     /// Whether this is a first snapshot of a table that had been delivered before the job was
     /// queued.

@@ -21,7 +21,7 @@ use crate::output::{Ddl, Open, Table};
 use crate::schema::Definition;
 use crate::source::Context;
 
-/// A statement that is being followed, within its transaction.
+/// A logged SQL statement that is being processed, and the transaction that contains it.
 struct Statement<'a> {
     open: &'a mut Open,
     event: &'a Event,
@@ -30,13 +30,14 @@ struct Statement<'a> {
     has_values: bool,
 }
 
-/// The table that a statement gives a name to, as it was before.
+/// The state of a table before a statement altered it, renamed it or created it.
 #[derive(Default)]
 struct Predecessor {
     known: Option<Known>,
-    /// The table's snapshots, if it was renamed and consumers follow it to its new name.
+    /// The table's snapshot jobs, if it was renamed and consumers track it by id, so that the jobs
+    /// move to its new name.
     jobs: Option<TableJobs<Cursor>>,
-    /// Whether the table that had the name ends here, as far as consumers are concerned.
+    /// Whether to tell consumers that the table which previously had the target name was dropped.
     ends_occupant: bool,
 }
 
@@ -94,7 +95,9 @@ impl Tracker {
         }
     }
 
-    /// Follows a change after which a captured name has a table or a sequence.
+    /// Applies a change that leaves a table or a sequence under a captured name. Stores the new
+    /// definition, writes the statement's records, and handles delivered rows that the change made
+    /// stale.
     async fn follow(
         &mut self,
         cx: &mut Context,
@@ -173,7 +176,8 @@ impl Tracker {
         Ok(Known::settle(predicted, &prior, outlook.as_ref(), &origin))
     }
 
-    /// Writes the records of a statement on a table that exists afterwards.
+    /// Writes the `ddl`, truncate and schema change records for a statement whose table still
+    /// exists afterwards.
     fn announce(
         &mut self,
         cx: &mut Context,
@@ -224,7 +228,8 @@ impl Tracker {
         open.emit_ddl(cx, &table, &ddl, event)
     }
 
-    /// Follows a change after which a name has no table. `successor` is the table's new name.
+    /// Applies a change that drops a table or renames it away from `change.name`. `successor` is
+    /// the table's new name, if it was renamed.
     fn follow_removal(
         &mut self,
         cx: &mut Context,
@@ -256,7 +261,8 @@ impl Tracker {
         self.vacate(cx, name, Some(stale))
     }
 
-    /// Stores the last description of a dropped table. Returns `None` if it has no earlier one.
+    /// Writes a final description that marks a table as dropped, and returns the schema change.
+    /// Returns `None` if the table was never described.
     fn describe_drop(
         &self,
         cx: &mut Context,
@@ -333,7 +339,8 @@ const fn has_hidden_columns(description: &TableDescription) -> bool {
     !description.identity.hidden.is_empty()
 }
 
-/// Looks up the table that a change starts from, and takes what moves with it.
+/// Looks up the state that the table in `change` had before the statement. If the table was renamed
+/// and consumers track it by id, also removes its snapshot jobs from the old name and returns them.
 fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecessor {
     let (follows_ids, filter) = (cx.shared().follows_ids, &cx.settings.filter);
     let Some(source) = change.source() else {
@@ -365,7 +372,8 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
     }
 }
 
-/// Follows a change of a name that is not captured, if its table has had hidden columns.
+/// Updates `Header::departed` for a change to a table name that is not captured. Only tables that
+/// have had excluded or masked columns are tracked there.
 fn follow_departed(
     cx: &mut Context,
     plan: &Plan,
