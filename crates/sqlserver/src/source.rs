@@ -107,7 +107,8 @@ impl DatabaseSource for SqlServer {
         own.collect()
     }
 
-    /// Retries after a lost position, because only a start can begin a new snapshot's generation.
+    /// Makes a lost-position error retryable if `snapshot.mode` allows starting over. The task must
+    /// restart, because a new generation and its snapshot can begin only at startup.
     fn amend_error(settings: &Settings, error: ConnectorError) -> ConnectorError {
         if is_lost_position(settings, &error) {
             ConnectorError { retry: Retry::Backoff, remedy: BY_ITSELF.to_owned(), ..error }

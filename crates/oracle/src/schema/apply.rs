@@ -152,7 +152,7 @@ impl Layouts {
         self.renamed.extend(last.filter(|_| !to.is_recycled()).map(|last| (to.clone(), last)));
     }
 
-    /// Returns a layout together with the key that the rules choose for it.
+    /// Returns a layout together with the record key that the configured `KeyRules` choose for it.
     pub(crate) fn keyed(&self, layout: TableLayout) -> Result<(TableLayout, Key), OracleError> {
         let key = self.rules.choose(&layout, |column| self.is_excluded(&layout.name, column))?;
         Ok((layout, key))
@@ -167,8 +167,8 @@ impl Layouts {
     }
 }
 
-/// Returns true if a name means another table or column after the statement. The layout may look
-/// unchanged, because later DDL has reused the name.
+/// Returns true if the statement frees a column's name or creates a new table under an existing
+/// name. The layout may still look unchanged, because later DDL may have reused the name.
 fn changes_identity(versions: &TableVersions, ddl: &Ddl<'_>, edit: &ColumnEdit) -> bool {
     versions.current().is_some_and(|current| match ddl.class {
         DdlClass::Create => current.from < ddl.at.scn,
@@ -176,7 +176,8 @@ fn changes_identity(versions: &TableVersions, ddl: &Ddl<'_>, edit: &ColumnEdit) 
     })
 }
 
-/// Returns the version that a new one follows. `renamed` is that of a table which took this name.
+/// Returns the earlier version from which the version created by `ddl` inherits. If a table was
+/// just renamed to this name, `renamed` is its last version under the old name.
 fn predecessor<'a>(
     versions: &'a TableVersions,
     ddl: &Ddl<'_>,

@@ -13,7 +13,8 @@ use super::column_edit::ColumnEdit;
 use super::versions::{IsExcluded, LayoutVersion};
 use crate::TableName;
 
-/// The ids of a layout version. It is empty in a version that release 0.2.0 stored.
+/// The stable ids of a table and its columns in one layout version. It is empty in a version that
+/// release 0.2.0 stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Identity {
@@ -24,18 +25,20 @@ pub struct Identity {
     pub(crate) object: Option<u64>,
     /// The columns, by name.
     pub(crate) columns: BTreeMap<String, ColumnIdentity>,
-    /// The ids of the columns whose drop a statement has proved.
+    /// The ids of the columns that a DDL statement is known to have dropped.
     pub(crate) dropped: Vec<String>,
     /// Whether a column with a new id may hold values that consumers know under another id.
     pub(crate) is_unproven: bool,
-    /// The hidden columns that vanished without proof. A later statement may bring them back.
+    /// The names of excluded or masked columns that disappeared without a statement known to drop
+    /// them. A later statement may bring the columns back.
     lost: Vec<FormerName>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ColumnIdentity {
     pub(crate) id: String,
-    /// The names under which a rule hid the values that this column holds or may hold.
+    /// The names under which an exclusion or masking rule matched the values that this column holds
+    /// or may hold. Those rules still apply after a rename.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     hidden_as: Vec<FormerName>,
 }
@@ -65,7 +68,8 @@ pub(crate) enum Predecessor<'a> {
 }
 
 impl LayoutVersion {
-    /// Returns a column's present name, then the names under which rules have hidden its values.
+    /// Returns the names against which a column's exclusion and masking rules are matched: its
+    /// current name, then the former names under which its values were hidden.
     pub(crate) fn rule_names<'a>(&'a self, column: &'a str) -> impl Iterator<Item = RuleName<'a>> {
         let former = self.identity.columns.get(column).into_iter().flat_map(|own| &own.hidden_as);
         let former = former.map(|FormerName { pdb, owner, table, column }| RuleName {
@@ -75,7 +79,8 @@ impl LayoutVersion {
         std::iter::once(RuleName { table: self.table.clone(), column }).chain(former)
     }
 
-    /// Gives a version from release 0.2.0 ids that depend only on its names.
+    /// Assigns ids to a version that release 0.2.0 stored without them. The ids are derived only
+    /// from the names of the table and its columns.
     pub(crate) fn adopt_ids(&mut self) {
         if self.identity.table.is_none() {
             let own = |name: &String| ColumnIdentity { id: new_id(&[name]), hidden_as: Vec::new() };
@@ -85,7 +90,8 @@ impl LayoutVersion {
         }
     }
 
-    /// Assigns the ids of a new version. `edit` is the statement that leads to it.
+    /// Assigns the table and column ids of a new version. `edit` describes how the DDL statement
+    /// that created the version changes the columns.
     pub(crate) fn identify(
         &mut self,
         before: Predecessor<'_>,
@@ -164,7 +170,9 @@ impl LayoutVersion {
         };
     }
 
-    /// Hides by name what a replaced table hid. If a hidden name is missing, all new ones are withheld.
+    /// Hides each column that has the same name as an excluded or masked column of `before`, the
+    /// table that this one replaces. If such a column has no namesake here, all columns with new
+    /// names are hidden too.
     pub(crate) fn replace(&mut self, before: &Self, hides: &IsExcluded) {
         let names = self.columns.iter().map(|column| column.name.clone());
         let new: Vec<String> = names.filter(|name| before.column(name).is_none()).collect();
@@ -177,8 +185,9 @@ impl LayoutVersion {
         }
     }
 
-    /// Withholds the columns that a vanished hidden one may have become, and gives them new ids. It
-    /// applies after skipped statements, which may have passed an existing name to that column.
+    /// Hides every column that may be an excluded or masked column of `before` under another name,
+    /// and gives it a new id. This is needed after DDL statements were skipped, because they may
+    /// have renamed the hidden column to a name that another column had.
     pub(crate) fn distrust_names(&mut self, before: &Self, hides: &IsExcluded) {
         for (index, old) in before.columns.iter().enumerate() {
             let hidden = before.hidden_names(&old.name, hides);
@@ -211,7 +220,7 @@ impl LayoutVersion {
         format!("{}/{}/{}", self.table.described(), self.number, self.from)
     }
 
-    /// Hides each column whose name another version hides.
+    /// Hides each column that has the same name as an excluded or masked column of `other`.
     pub(crate) fn hide_namesakes(&mut self, other: &Self, hides: &IsExcluded) {
         for column in &other.columns {
             let own = self.hidden_names(&column.name, hides);
@@ -233,7 +242,8 @@ impl LayoutVersion {
         }
     }
 
-    /// Returns the names under which a rule hides a column now.
+    /// Returns those current and former names of a column that an exclusion or masking rule matches
+    /// now.
     fn hidden_names(&self, column: &str, hides: &IsExcluded) -> Vec<FormerName> {
         // An include list that omits a whole table says nothing about its columns.
         let is_omitted = || self.columns.iter().all(|column| hides(&self.table, &column.name));
@@ -253,7 +263,7 @@ impl LayoutVersion {
     }
 }
 
-/// Returns the new name of each column that keeps its id, by its old name.
+/// Maps the old name of each column that keeps its id to the column's new name.
 fn kept_columns(
     before: &LayoutVersion,
     after: &LayoutVersion,

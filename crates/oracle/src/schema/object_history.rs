@@ -22,7 +22,8 @@ impl ObjectKey {
     }
 }
 
-/// The object behind each captured name, and the versions that objects have had.
+/// The Oracle object number of each captured table name, and the newest layout version of each
+/// object.
 #[derive(Clone, Default)]
 pub(super) struct ObjectHistory {
     numbers: BTreeMap<Arc<TableName>, u64>,
@@ -52,7 +53,8 @@ impl ObjectHistory {
         }
     }
 
-    /// Returns the newest version of a table's object, unless `current` already continues it.
+    /// Returns the newest version of the object that now has the name `table`. Returns `None` if
+    /// that version has the same table name and `current` already belongs to the object.
     fn other_version(
         &self,
         table: &TableName,
@@ -66,7 +68,8 @@ impl ObjectHistory {
 }
 
 impl Layouts {
-    /// Makes a new version current. It hides what its object hid under another name.
+    /// Makes a new version current. Columns that were excluded or masked while the same Oracle
+    /// object had another table name stay hidden.
     pub(super) fn push(&mut self, mut version: LayoutVersion) -> Arc<LayoutVersion> {
         let versions = self.tables.entry(version.table.clone()).or_default();
         version.identity.object = self.objects.numbers.get(&version.table).copied();
@@ -78,8 +81,8 @@ impl Layouts {
         version
     }
 
-    /// Takes the object number of each captured table. Returns the current versions that hide more
-    /// than before, because their name has passed to another object.
+    /// Records the object number of each captured table. Returns the current versions that must now
+    /// hide more columns, because their table name has passed to another object.
     ///
     /// They are amended in memory only: the rename creates the next version, and each start repeats
     /// this call.

@@ -35,8 +35,9 @@ enum LayoutDecision {
 }
 
 impl Layouts {
-    /// Loads the stored versions. Versions after `resume` whose key the current rules would not
-    /// choose are dropped, so that their DDL reads the dictionary again.
+    /// Loads the stored layout versions. A version after `resume` is dropped if the current key
+    /// rules would not choose its key, so that the dictionary is read again when its DDL is mined
+    /// again.
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
         for mut version in stored {
             version.adopt_ids();
@@ -106,9 +107,9 @@ impl Layouts {
     }
 }
 
-/// Decides between the stored layout and the dictionary's. A key may differ because the
-/// configuration changed. A position without addresses was set by hand, so DDL before it does not
-/// matter.
+/// Decides whether to use the stored layout or the dictionary's. The key may differ because the
+/// configuration changed. A position without redo addresses was set by hand, so DDL before it does
+/// not matter.
 fn verdict(
     current: &LayoutVersion,
     layout: &TableLayout,

@@ -75,7 +75,8 @@ pub(crate) struct TableVersions {
     current: Option<Arc<LayoutVersion>>,
     /// The highest version number ever assigned.
     last_number: u32,
-    /// Whether a position that was set by hand may have skipped DDL after the current version.
+    /// Whether DDL after the current version may have been skipped because an operator set the
+    /// position by hand.
     pub(super) may_have_skipped: bool,
 }
 
@@ -88,7 +89,8 @@ impl TableVersions {
         self.current.as_ref()
     }
 
-    /// Returns the version that this DDL created when its row was read before.
+    /// Returns the version that the DDL at this position created, if that DDL has been mined
+    /// before.
     pub(crate) fn begun_by(&self, ddl: RedoPoint) -> Option<&Arc<LayoutVersion>> {
         self.all.iter().find(|version| version.ddl == Some(ddl))
     }
@@ -216,7 +218,8 @@ impl Layouts {
         version.rule_names(column).any(|name| self.is_excluded(&name.table, name.column))
     }
 
-    /// Returns a warning for each column that only a former name hides.
+    /// Returns a warning for each column that is hidden only because an exclusion or masking rule
+    /// matches one of its former names.
     pub(crate) fn hiding_warnings(&self, version: &LayoutVersion) -> Vec<String> {
         let warning = |column: &ColumnLayout| {
             let (table, column) = (&version.table, &column.name);

@@ -31,8 +31,8 @@ impl Clock {
         Ok(Self { now, offset, zone: settings.zone.clone().unwrap_or(TimeZone::fixed(offset)) })
     }
 
-    /// Returns true if the clock has been set back over this time, so that it has two meanings.
-    /// That is known only if the server's zone is configured.
+    /// Returns true if this local time occurs twice because the clock was set back. That is known
+    /// only if the server's zone is configured.
     pub(crate) fn is_repeated(&self, local: i64) -> bool {
         Timestamp::from_microsecond(local).is_ok_and(|time| {
             let meanings = self.zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));

@@ -52,7 +52,7 @@ pub(crate) enum Continuity {
     Cleaned,
 }
 
-/// The way in which a table's name was captured until now.
+/// Whether and how a table with this name has been captured so far.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Known {
     Never,

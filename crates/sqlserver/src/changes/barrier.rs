@@ -22,26 +22,29 @@ use crate::source::SqlServer;
 /// The pause between two queries of the capture job's progress.
 const QUERY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The progress of the current barrier.
+/// The progress of the current barrier: a wait until every transaction that committed before a
+/// given time has been read.
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
     next_query: Option<Instant>,
     /// The newest commit that was captured before the barrier began.
     known_commit: Option<Lsn>,
-    /// The lowest time above the barrier's among the commits that were captured since.
+    /// The earliest commit time after the barrier's time, among the commits captured since the
+    /// barrier began.
     later_commit: Option<i64>,
     /// The end of the first scan that was seen to end after the barrier's time. The next scan has
     /// certainly begun after that time.
     first_scan: Option<i64>,
-    /// The LSN that covers the barrier, once it is known.
+    /// The LSN up to which changes must be read to pass the barrier, once it is known.
     target: Option<Lsn>,
     /// The time of the last barrier that was passed, on the server's clock.
     pub(crate) passed: Option<i64>,
 }
 
 impl Barrier {
-    /// Notes the newest captured commit. Returns a time that, once the server's clock has reached
-    /// it, shows a commit after `time`.
+    /// Records the newest captured commit, and returns the earliest commit time after `time` seen
+    /// since the barrier began. The clock may have been set back, so the result proves a later
+    /// commit only once the server's clock has reached it.
     fn observe(&mut self, newest: Option<Anchor>, time: i64) -> Option<i64> {
         let later =
             newest.filter(|commit| Some(commit.lsn) > self.known_commit && commit.time > time);

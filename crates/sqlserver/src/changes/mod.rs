@@ -38,7 +38,8 @@ const TABLES_PER_QUERY: usize = 200;
 pub(crate) struct Polling {
     next_poll: Instant,
     next_check: Instant,
-    /// Whether the last window ended before the newest captured commit.
+    /// Whether the last window (the range of transactions that one poll reads) ended before the
+    /// newest captured commit.
     pub(crate) has_backlog: bool,
     /// The reason that the capture job appears to be stopped.
     pub(crate) stall: Option<String>,

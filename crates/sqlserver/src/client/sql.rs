@@ -104,7 +104,7 @@ pub(crate) const LAST_SCAN: &str = "SELECT TOP (1) end_time, tran_count \
 pub(crate) const CURRENT_SCAN: &str = "SELECT TOP (1) start_time, scan_phase, error_count \
     FROM sys.dm_cdc_log_scan_sessions WHERE session_id > 0 ORDER BY session_id DESC";
 
-/// Checks the permission to see all tables, and the other one that shows security policies. See
+/// Checks two permissions: the one to see all tables, and the one to see security policies. See
 /// Microsoft's page on `sys.security_predicates`.
 pub(crate) const SEES_DEFINITIONS: &str = "SELECT \
     HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'VIEW DEFINITION'), \
@@ -190,7 +190,7 @@ pub(crate) fn visible_rows(name: &TableName) -> Query {
     format!("SELECT COUNT_BIG(*) FROM {} WITH (READUNCOMMITTED)", table(name)).into()
 }
 
-/// Returns a query that has a row if the table has one that meets the condition.
+/// Returns a query that yields a row if any row of the table meets the condition.
 pub(crate) fn any_row(name: &TableName, condition: Option<&str>) -> Query {
     chunk((name, "NULL"), (&[], &[]), condition, Some(1))
 }

@@ -43,7 +43,8 @@ pub(crate) struct TableSource<'a> {
     pub(crate) instance: &'a Instance,
     pub(crate) layout: &'a Arc<Layout>,
     pub(crate) topic: Arc<str>,
-    /// The name before a rename. Its rules apply even if no description remembers them.
+    /// The table's name before a rename. Column exclusion and masking rules for that name still
+    /// apply, even if no stored description records them.
     pub(crate) former_name: Option<String>,
     /// Whether every row from before the table's last DDL statement is delivered.
     pub(crate) is_past_ddl: bool,
@@ -250,7 +251,8 @@ fn dropped_columns(
     ids
 }
 
-/// Returns a layout's columns under the rules, and the indexes of the record key's columns.
+/// Returns the schemas of a layout's columns after applying the exclusion and masking rules, and
+/// the indexes of the record key's columns.
 pub(crate) fn delivered_columns(
     settings: &Settings,
     rules: &ColumnRules,

@@ -110,7 +110,8 @@ impl SourceRow for Image<'_> {
         self.values
     }
 
-    /// A cause quotes a value only under Debezium's formats, whose topics have no gap records.
+    /// Converts a row error to a fault with a suggested fix. The cause quotes a value only under
+    /// Debezium's formats, whose topics have no gap records.
     fn fault(RowError(cause): RowError, settings: &SourceSettings) -> RowFault {
         let fix = match settings.modes {
             None => "stop capturing the column or the table".to_owned(),

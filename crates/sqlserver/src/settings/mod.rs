@@ -145,7 +145,8 @@ impl Settings {
         format!("{}.{table}", self.login.database)
     }
 
-    /// Returns the SQL condition on the rows of a snapshot that nobody requested.
+    /// Returns the configured SQL condition that filters a table's rows in automatic snapshots, as
+    /// opposed to requested ones.
     pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<String> {
         let plain = name.plain();
         let configured =

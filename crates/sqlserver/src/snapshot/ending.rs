@@ -66,7 +66,8 @@ impl SqlServer {
         self.context.offset.reading.take_if(|reading| reading.table == *name);
     }
 
-    /// Writes an empty snapshot for a name that no longer exists, so that consumers empty their copy.
+    /// Writes an empty snapshot for a dropped or renamed table, so that consumers delete the rows
+    /// that they hold under its old name.
     pub(super) fn empty_departed(&mut self, name: &TableName, job: &Job<Cursor>) -> Result<()> {
         if !self.settings.source.is_per_table && job.reason.is_some() {
             let (table, mut stamp) = (self.without_columns(name, 0)?, self.stamp(job, ""));

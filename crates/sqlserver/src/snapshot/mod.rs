@@ -64,22 +64,23 @@ impl Position for RowPosition {
     }
 }
 
-/// One step of a table's snapshot.
+/// The table and the job for which one chunk of a snapshot is read.
 struct Chunk {
     table: Arc<Table>,
     job: Job<Cursor>,
     stamp: Stamp,
 }
 
-/// The result of a step's query.
+/// The result of the query for one chunk.
 enum ChunkEnd {
-    /// The table has more rows, or the step must be repeated.
+    /// The table has more rows, or the chunk must be read again.
     More,
     Last,
     Failed(Failure),
 }
 
-/// Returns a stored job as it is run. Unless it was requested, its condition is in the settings.
+/// Returns the snapshot job with its row filter filled in from the settings. A requested job keeps
+/// its own filter.
 fn with_configured_condition(
     settings: &Settings,
     name: &TableName,
@@ -139,7 +140,8 @@ impl SqlServer {
         }
     }
 
-    /// Copies the offset's snapshot progress to its job, from which the status and the report take it.
+    /// Copies the snapshot progress from the offset to the snapshot job, where the status and the
+    /// snapshot report read it.
     pub(crate) fn copy_progress_to_job(&mut self) {
         let reading = self.context.offset.reading.as_ref();
         if let Some(reading) = reading.and_then(|reading| self.reading(&reading.table)).cloned() {
@@ -254,8 +256,8 @@ impl SqlServer {
         })
     }
 
-    /// Returns the mark of a table's last row: `Last` if the other tables of the first snapshot
-    /// are empty. A table that cannot be queried now counts as not empty.
+    /// Returns the `SnapshotMark` for a table's last row: `Last` if the remaining tables of the
+    /// first snapshot are empty. A table that cannot be queried now counts as not empty.
     async fn last_mark(&mut self, reader: &mut Connection, chunk: &Chunk) -> Result<SnapshotMark> {
         let mut after = None;
         loop {
@@ -302,7 +304,8 @@ impl SqlServer {
         }
     }
 
-    /// Writes a cleanup that is one record: a snapshot mark, or a truncate.
+    /// Writes the snapshot mark or truncate record with which consumers discard a table's old rows.
+    /// Does nothing if `cleanup` has no such record.
     fn write_cleanup(&mut self, chunk: &mut Chunk, cleanup: Cleanup) -> Result<()> {
         let (lsn, position) = (self.context.offset.lsn, self.context.position());
         let point = lsn.to_string();

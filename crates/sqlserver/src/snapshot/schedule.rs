@@ -19,8 +19,8 @@ pub(super) struct Backoff {
 }
 
 impl SqlServer {
-    /// Returns the progress of a table's current job. The offset may still have that of a job which
-    /// was replaced or cancelled.
+    /// Returns the progress of a table's current snapshot job. Progress that the offset still holds
+    /// for a replaced or cancelled job is ignored.
     pub(crate) fn reading(&self, name: &TableName) -> Option<&Arc<Reading>> {
         let reading = self.context.offset.reading.as_ref().filter(|read| read.table == *name)?;
         let tag = self.context.jobs.job(name)?.cursor.tag(&reading.order);

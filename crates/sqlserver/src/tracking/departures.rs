@@ -50,7 +50,8 @@ impl SqlServer {
         }
     }
 
-    /// Stops reading a table. Returns true if its name no longer exists.
+    /// Stops reading a table and removes its state. Returns true if the name is still selected but
+    /// no table has it any more.
     pub(super) fn forget(
         &mut self,
         name: &TableName,
@@ -88,8 +89,8 @@ impl SqlServer {
         Ok(!exists && is_selected)
     }
 
-    /// Returns the tables without a capture instance whose name no longer exists, and forgets the
-    /// staleness of those and of deselected tables.
+    /// Removes the snapshot state of stale tables that are no longer captured and were dropped,
+    /// renamed or deselected. Returns the names that are still selected but no longer exist.
     pub(super) fn forget_untracked(&mut self, all: &[UserTable]) -> Vec<TableName> {
         let is_untracked = |(name, jobs): &(&TableName, &TableJobs<Cursor>)| {
             jobs.stale_reason().is_some() && !self.session.catalog.has(name)
@@ -106,8 +107,8 @@ impl SqlServer {
         departed
     }
 
-    /// Returns the selected names that consumers know from before a new start, and that no longer
-    /// exist.
+    /// Returns the selected table names that were described to consumers before the connector
+    /// started over, and that no longer exist.
     pub(super) fn departed_before_start(&self, all: &[UserTable]) -> Vec<TableName> {
         let described = self.context.output.history.current();
         let names = described.iter().filter_map(|description| TableName::parse(&description.table));
@@ -115,8 +116,9 @@ impl SqlServer {
         names.filter(|name| is_gone(name) && self.settings.selects(name, all)).collect()
     }
 
-    /// Announces the proved drops that no description records. The stored state forgets a table
-    /// before its drop is written, so a kill can come between the two.
+    /// Announces the tables that are known to be dropped but have no description that records the
+    /// drop. A table is removed from the stored state before its drop is written, and the process
+    /// may be killed between the two writes.
     pub(crate) async fn recover_drops(&mut self) -> Result<()> {
         let (history, mut forgotten) = (&self.context.output.history, Vec::new());
         for description in history.current() {

@@ -28,9 +28,10 @@ pub(super) fn earlier_names(history: &SchemaHistory, resolved: &Resolved) -> Vec
     names
 }
 
-/// Examines a change. `type_changes` counts the statements that have altered the type of a captured
-/// column since the previous version, and `revealed` lists the columns that are no longer hidden.
-/// Consumers may still have values under the column names in `used_names`.
+/// Determines how a schema change affects the rows that consumers already have. `type_changes`
+/// counts the statements that have altered the type of a captured column since the previous
+/// version, and `revealed` lists the columns that are no longer hidden. Consumers may still have
+/// values under the column names in `used_names`.
 pub(super) fn drift(
     change: Option<&SchemaChange>,
     type_changes: u32,

@@ -35,7 +35,7 @@ struct Choice {
     name: TableName,
     instance: Instance,
     continuity: Continuity,
-    /// The name under which the stored state has the table, if that is another one.
+    /// The table's name in the stored state, if it differs from the current name.
     former_name: Option<TableName>,
 }
 

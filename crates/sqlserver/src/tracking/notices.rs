@@ -24,12 +24,14 @@ use crate::source::SqlServer;
 /// The kind of the warning that a snapshot replaces lost changes.
 pub(crate) const LOST_CHANGES: &str = "lost changes";
 
-/// The records that a new version of a table still needs.
+/// The records that must still be written to tell consumers about a new table version: its
+/// description, `ddl` record and gap record.
 #[derive(Debug)]
 pub(super) struct Notice {
     pub(super) name: TableName,
     pub(super) version: u32,
-    /// The position of the records. `None` once a transaction has delayed them.
+    /// The source position of the records. `None` if they had to wait for the end of a transaction
+    /// and need a new position.
     pub(super) position: Option<String>,
     pub(super) description: Option<Arc<TableDescription>>,
     pub(super) change: Option<SchemaChange>,
@@ -69,8 +71,10 @@ impl Notices {
 }
 
 impl SqlServer {
-    /// Returns a position after the last transaction and all earlier notices. The switch to an
-    /// instance gets the same position after every restart. Other changes have no known place.
+    /// Returns a position for a `Notice` that sorts after the last transaction and all earlier
+    /// notices. A switch to another capture instance gets the same position after every restart.
+    /// Other schema changes have no known place in the log, so their position uses the current
+    /// time.
     pub(super) fn notice_position(&mut self, switch: Option<&Instance>) -> String {
         let (lsn, notices) = (self.context.offset.lsn.sortable(), &mut self.notices);
         let fixed = switch.map(|instance| format!("{lsn}+{:08x}", instance.id));
@@ -156,7 +160,7 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Returns a version of a table for records that have no rows.
+    /// Returns a table schema without columns, for records that carry no row.
     pub(crate) fn without_columns(
         &mut self,
         name: &TableName,
@@ -172,8 +176,9 @@ impl SqlServer {
         ))
     }
 
-    /// Responds to values that changed without row events. Under `fail` the table becomes stale,
-    /// because that mode stops the task only for lost changes.
+    /// Takes a new snapshot or marks the table as stale after its values changed without row
+    /// events. With `table.change.handling.mode=fail` the table becomes stale, because that mode
+    /// stops the task only for lost changes.
     pub(super) fn respond_to_drift(&mut self, name: &TableName, reason: String) {
         tracing::warn!(code = code::TABLE_CHANGED, "{name} changed without row events: {reason}");
         // Under `initial_only`, a table whose snapshot is complete is not read again.
@@ -240,8 +245,9 @@ impl SqlServer {
     }
 }
 
-/// Queues a job that repairs consumers' copies. A first snapshot that has not begun takes its place,
-/// so that one gets a new id: a start must not continue after rows that it finds in the trail.
+/// Queues a snapshot job that repairs the rows that consumers hold. If the table's first snapshot
+/// has not begun, that snapshot serves as the repair. It then gets a new id, so that a restart does
+/// not resume after rows that are already in the trail.
 fn queue_repair(table: &mut TableJobs<Cursor>, repair: Job<Cursor>) {
     for job in table.jobs.iter_mut().filter(|job| job.is_first && !job.cursor.is_begun) {
         job.cursor.id = JobId::default();

@@ -15,13 +15,14 @@ use crate::source::lineage::Aliases;
 use crate::source::log::{Log, TopicPartition, server_of};
 use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
-/// A table version whose aliases must be loaded before a record can be processed.
+/// A table version whose aliases (the other names of the table and its columns) must be loaded
+/// before a record can be processed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MissingAliases {
     key: TableKey,
     /// The name of the server whose schema topic holds the description. A tombstone has none.
     server: Option<String>,
-    /// Whether the record has a row, whose description must exist.
+    /// Whether the record contains a row. If so, its table's description must exist.
     has_row: bool,
 }
 
@@ -29,13 +30,14 @@ pub(crate) struct MissingAliases {
 #[derive(Clone)]
 enum Loaded {
     Found(Arc<Aliases>),
-    /// There was none. `has_waited` says whether the lookup waited for it, as it must for a row.
+    /// No description was found. `has_waited` is true if the lookup waited for one to appear, which
+    /// is required for a record that contains a row.
     Undescribed {
         has_waited: bool,
     },
 }
 
-/// The aliases of the table versions that one connection has met.
+/// A cache of the aliases of each table version that one data stream connection has encountered.
 pub(crate) struct TableAliases {
     log: Arc<dyn Log>,
     schemas: Arc<SchemaCache>,
@@ -53,7 +55,8 @@ impl fmt::Debug for TableAliases {
     }
 }
 
-/// The name under which the aliases for tombstones are kept, since they need not name their table.
+/// The placeholder table name under which aliases for tombstones are cached, because a tombstone
+/// may not name its table.
 const TOMBSTONES: &str = "";
 
 /// Returns the table version whose aliases apply to a record.

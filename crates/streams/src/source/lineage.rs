@@ -10,18 +10,21 @@ use highwater_connector::{Column, TableDescription, TableKey};
 
 type Names = BTreeSet<String>;
 
-/// The other names under which masks and rules match one version of a table.
+/// The other names of one table version and its columns, such as names before a rename. A data
+/// stream's masks and filter rules match these names too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Aliases {
     /// The partitioned tables that contain the table.
     pub(crate) parents: Vec<String>,
     /// The names that the table and its parents have had up to this version.
     pub(crate) former_tables: Names,
-    /// The present name of each renamed column, by each former name that no column has now.
+    /// Maps each former column name to the column's current name. Former names that a column has
+    /// now are left out.
     pub(crate) renamed: BTreeMap<String, String>,
     /// For masks: every earlier and later name of the table and its parents.
     pub(crate) tables: Names,
-    /// For masks: every name under which a column's values may appear, by present name.
+    /// For masks: maps each column's current name to the other names under which its values may
+    /// appear.
     pub(crate) columns: BTreeMap<String, Names>,
 }
 
@@ -29,7 +32,8 @@ pub(crate) struct Aliases {
 #[derive(Clone, Default)]
 struct FormerNames {
     proved: Names,
-    /// The names of vanished columns that this one may be.
+    /// The names of columns that disappeared without a known drop, and so may have been renamed to
+    /// this column.
     possible: Names,
 }
 
@@ -47,7 +51,8 @@ struct Version {
     columns: Vec<Column>,
     /// One entry for each of `columns`.
     former: Vec<FormerNames>,
-    /// The names of the columns that vanished without a proved drop, by id. They may return.
+    /// The names of the columns that disappeared without a known drop, by column id. Such a column
+    /// may reappear in a later version.
     departed: BTreeMap<String, Names>,
 }
 
@@ -55,9 +60,9 @@ struct Version {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relation {
     SameTable,
-    /// The earlier one describes another table that had the name.
+    /// The earlier description is of a different table that had the same name.
     Replaced,
-    /// The earlier one describes another member of the partition tree.
+    /// The earlier description is of another member of the same partition tree.
     SameTree,
 }
 
@@ -69,9 +74,11 @@ pub(crate) struct Lineage {
     newest_by_name: HashMap<String, Arc<Version>>,
     /// The most recently described member of each partition tree, by the id of its root.
     newest_by_tree: HashMap<String, Arc<Version>>,
-    /// The first version with ids of each table that release 0.2.0 described without them.
+    /// For each table that release 0.2.0 described without ids, the first version that has ids, by
+    /// table name.
     first_with_ids: HashMap<String, Arc<Version>>,
-    /// The names under which descriptions have listed each parent, by its id.
+    /// The names under which descriptions have listed each partitioned parent table, by the
+    /// parent's id.
     parent_names: HashMap<String, Names>,
 }
 
@@ -127,7 +134,8 @@ impl Lineage {
         named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
     }
 
-    /// Forgets a description that was deleted from the topic. Later versions keep its names.
+    /// Forgets a description that was deleted from the topic. Later versions keep the names that
+    /// they inherited from it.
     pub(crate) fn remove(&mut self, key: &TableKey) {
         self.versions.remove(key);
     }
@@ -246,7 +254,8 @@ impl Version {
         self.columns.iter().zip(&self.former)
     }
 
-    /// Adds the names of an earlier description, and of the columns that each column is or may be.
+    /// Inherits former names from an earlier version: those of the table and, for each column,
+    /// those of the earlier columns to which it corresponds or may correspond.
     fn inherit(&mut self, earlier: &Self, relation: Relation) {
         if relation != Relation::SameTree {
             self.tables.extend(earlier.tables.iter().cloned());

@@ -38,7 +38,8 @@ pub(crate) async fn through_outage<T>(
     }
 }
 
-/// A barrier that a source has reached.
+/// The state of a source that has reached a barrier, which means that it has written everything
+/// that was committed before the barrier was requested.
 pub(crate) struct Reached {
     /// The source's trail, or `None` if it writes per-table topics.
     pub(crate) trail: Option<String>,

@@ -36,8 +36,8 @@ pub(super) enum TargetState {
     Complete,
     /// The target was restored, and the sink has yet to apply records again.
     Behind,
-    /// The target lacks something that a later barrier may bring: a snapshot that was just requested,
-    /// or a migration that was committed after the last barrier.
+    /// The target lacks a snapshot that was just requested, or a migration that was committed after
+    /// the last barrier. The caller must wait for another barrier and check again.
     Unsettled,
 }
 
@@ -57,12 +57,13 @@ impl Expected {
     }
 }
 
-/// The target of a pipeline.
+/// Checks that a pipeline's target database has all expected tables, and requests snapshots to
+/// refill missing ones.
 pub(super) struct Copies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
-    /// The tables that were incomplete when a check first found any.
+    /// The tables that were incomplete in the first check that found an incomplete table.
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     lost_since: Option<Instant>,
@@ -170,9 +171,10 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Keeps the tables that were already incomplete before the last barrier. Returns false if that
-    /// needs another barrier. The source's catalog shows the present, so a table that seems incomplete
-    /// may only have been created or renamed after the barrier.
+    /// Removes from `incomplete` the tables that were not already incomplete before the last
+    /// barrier. Returns false if another barrier is needed to decide. The source's catalog shows
+    /// its current state, so a table that seems incomplete may only have been created or renamed
+    /// after the barrier.
     fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
         match &self.suspects {
             Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),

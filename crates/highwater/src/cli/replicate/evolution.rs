@@ -8,7 +8,7 @@ use crate::cli::api::{Api, segment};
 use crate::error::CliError;
 use crate::output::{items, plain};
 
-/// The sink's key for changes to the target's tables.
+/// The sink setting that controls how schema changes are applied to the target's tables.
 pub(super) const KEY: &str = "schema.evolution";
 
 /// The value of [`KEY`] with which the sink applies schema changes by the ids of tables and columns.
@@ -33,7 +33,8 @@ pub(super) struct Pipeline<'a> {
     pub(super) is_source_setting_given: bool,
 }
 
-/// The settings that the server knows. Release 0.2.0 knows neither.
+/// Whether the server supports `schema.evolution=follow` for the sink, and `FOLLOW_IDS_KEY` for the
+/// source. Release 0.2.0 supports neither.
 #[derive(Clone, Copy, Default)]
 struct Support {
     sink: bool,

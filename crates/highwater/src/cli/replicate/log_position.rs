@@ -11,7 +11,8 @@ use crate::cli::endpoint::Endpoint;
 use crate::error::{CliError, Exit};
 use crate::output::items;
 
-/// Waits until the connector has finished its snapshots, and has then stored the log's end.
+/// Waits until the connector has finished its snapshots, and then until its stored position reaches
+/// the end of the source database's log.
 pub(super) async fn wait(api: &Api, name: &str, source: &mut Endpoint) -> Result<(), CliError> {
     let stored = async || Ok(stored_position(&stored_offset(api, name).await?));
     while through_outage(stored).await?.is_none()

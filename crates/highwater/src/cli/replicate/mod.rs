@@ -197,7 +197,7 @@ impl Pipeline<'_> {
         progress::show(api, format, names, self.arguments.detach, goal).await
     }
 
-    /// Sets the keys with which migrations reach the target.
+    /// Chooses the connector settings that make the target follow the source's schema migrations.
     async fn choose_evolution(
         &mut self,
         api: &Api,
@@ -271,7 +271,8 @@ impl Pipeline<'_> {
         Ok(true)
     }
 
-    /// Returns the sink's configuration, given that of an existing connector of its name.
+    /// Returns the sink's configuration. `stored` is the configuration of an existing connector
+    /// with the same name, if any.
     fn sink_config(&self, source: &Value, stored: Option<&Value>) -> Result<Value, CliError> {
         let (name, trail) = (&self.sink, output::plain(&source["topic.prefix"]));
         let keys = [

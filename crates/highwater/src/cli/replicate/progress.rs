@@ -59,7 +59,7 @@ pub(super) async fn show(
     Ok(output::line(&line)?)
 }
 
-/// Prints the progress until that fails.
+/// Prints the pipeline's progress repeatedly, until an error occurs.
 async fn follow(
     api: &Api,
     format: Output,

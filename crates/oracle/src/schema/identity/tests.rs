@@ -84,7 +84,8 @@ impl Migration {
         self.layouts.begin(layout, last_ddl, &cursor(self.scn, None)).unwrap();
     }
 
-    /// Numbers the tables' objects in this order, and returns how many versions hide more.
+    /// Assigns object numbers to the tables in this order, and returns the number of versions that
+    /// now hide more columns.
     fn list_objects(&mut self, tables: &[&str]) -> usize {
         let numbers = tables.iter().map(|table| Arc::new(named(table))).zip(1..);
         self.layouts.follow_objects(numbers.collect()).len()
