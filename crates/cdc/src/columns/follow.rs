@@ -19,10 +19,11 @@ pub struct ColumnName {
     pub id: Option<String>,
     /// The column's name.
     pub name: String,
-    /// For a column whose identity is unproven, the ids of the earlier columns that it may be.
+    /// The ids of earlier columns that could be this column, if the source cannot prove which one
+    /// it is.
     pub may_be: Vec<String>,
-    /// The names that the catalog shows for this column now, if the source is reading older changes.
-    /// An operator who updates a rule after a rename means these changes too.
+    /// The column's names in the current catalog, if the source is reading older changes. Column
+    /// rules match these names too, so a rule updated after a rename also covers older changes.
     pub later_names: Vec<String>,
     /// For a generated column, the ids of the columns that its expression reads.
     pub computed_from: Vec<String>,
@@ -35,9 +36,11 @@ pub struct SourceTable<'a> {
     pub table: &'a str,
     /// The table's name as rules match it, then those of the partitioned tables that contain it.
     pub names: &'a [String],
-    /// Other tables whose exclusions and masks apply, such as the original of a tool's work table.
+    /// Other tables whose exclusions and masks also apply to this one. For example, a schema
+    /// migration tool's work table is related to the table that it will replace.
     pub related: &'a [String],
-    /// The table's id, parents and proved drops.
+    /// The table's id, the partitioned tables that contain it, and the ids of columns known to be
+    /// dropped.
     pub identity: &'a TableIdentity,
     /// All columns, in the table's order.
     pub columns: &'a [ColumnName],
@@ -46,18 +49,20 @@ pub struct SourceTable<'a> {
 /// The column rules for one version of one table.
 #[derive(Clone, Debug)]
 pub struct Followed {
-    /// The rules, which also hide the columns that they hid under other names.
+    /// The connector's column rules, extended so that a hidden column stays hidden after a rename.
     pub rules: ColumnRules,
     /// The value for [`TableIdentity::hidden`] in the table's description.
     pub hidden: Vec<HiddenColumn>,
-    /// A sentence for each column that is hidden although no rule names it.
+    /// A warning for each column that is hidden for a reason other than its current name, and for
+    /// each column that a rename took off `column.include.list`.
     pub warnings: Vec<String>,
     /// The columns whose values were hidden until now. Consumers lack them in existing rows.
     pub revealed: Vec<String>,
 }
 
 impl ColumnRules {
-    /// Returns the rules for a table at a point in the source's history.
+    /// Returns the column rules for `table` at the point `at`. Columns that were excluded or masked
+    /// under an earlier name in `history` stay hidden.
     pub fn follow(&self, history: &SchemaHistory, table: &SourceTable<'_>, at: At<'_>) -> Followed {
         let id = table.identity.id.as_deref();
         let newest = id.and_then(|id| history.by_id(id));
@@ -89,7 +94,8 @@ impl ColumnRules {
         Followed { rules: Self { remembered, ..self.clone() }, hidden, warnings, revealed }
     }
 
-    /// Returns what the rules say about a column under its present names.
+    /// Returns the reasons to hide `column` that follow from its current name alone, without the
+    /// schema history.
     fn by_name(&self, table: &SourceTable<'_>, column: &str) -> HiddenColumn {
         let qualified =
             |table: &String| QualifiedColumn { table: table.clone(), column: column.to_owned() };
@@ -105,7 +111,8 @@ impl ColumnRules {
         )
     }
 
-    /// Returns a hidden column without the names whose rules have been removed.
+    /// Returns a copy of `column` that keeps only the reasons to hide it that the current
+    /// configuration still supports.
     fn still_applying(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> HiddenColumn {
         let include = &self.filter.include;
         let is_unlisted = |name: &QualifiedColumn| {
@@ -121,7 +128,8 @@ impl ColumnRules {
         column
     }
 
-    /// Returns the listed name of a column that a rename has taken off the include list.
+    /// Returns the former name of `column` if `column.include.list` matches that name, and the
+    /// column is excluded only because its new name is not listed.
     fn listed_name(
         &self,
         before: &TableDescription,
@@ -168,8 +176,9 @@ impl ColumnRules {
     }
 }
 
-/// Returns the other tables whose values this table may have taken over: the one that had its name,
-/// its related tables, and the most recently described member of its partition tree.
+/// Returns the other tables whose values `table` may now hold. They are the previous table of that
+/// name, the tables in `table.related`, and the most recently described member of its partition
+/// tree.
 fn predecessors(
     history: &SchemaHistory,
     table: &SourceTable<'_>,
@@ -227,13 +236,15 @@ const fn is_hidden(column: &HiddenColumn) -> bool {
     !column.matched.is_empty() || !column.unlisted.is_empty() || !column.suspected.is_empty()
 }
 
-/// Collects the reasons to hide each column of one table.
+/// Collects the reasons to hide each column of one table, from the configured rules and from stored
+/// table descriptions.
 struct Memory<'a> {
     rules: &'a ColumnRules,
     table: &'a SourceTable<'a>,
     /// One entry for each column of the table.
     columns: Vec<HiddenColumn>,
-    /// Hidden columns that the table lacks and that may return.
+    /// Columns that were hidden earlier and are now missing without proof of a drop. They are
+    /// remembered in case they reappear.
     absent: Vec<HiddenColumn>,
 }
 
@@ -263,7 +274,8 @@ impl<'a> Memory<'a> {
         Self { rules, table, columns, absent: Vec::new() }
     }
 
-    /// Passes the hidden columns of an earlier description on to the columns that they may be now.
+    /// Hides each current column that is, or could be, a column that the earlier description
+    /// `before` hid.
     fn inherit(&mut self, before: &TableDescription) {
         let identity = self.table.identity;
         let is_own = before.identity.id.is_some() && before.identity.id == identity.id;
@@ -278,8 +290,9 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Inherits from a later description, for a column that has its later name or was hidden in
-    /// `own`. Hiding any other column would make a replay differ from the first run.
+    /// Hides columns that the newer description `later` hides, when older changes are replayed. A
+    /// column qualifies only if it already has its name in `later`, or was hidden in `own`, the
+    /// description in force. Hiding any other column would make a replay differ from the first run.
     fn inherit_later(&mut self, later: &TableDescription, own: Option<&TableDescription>) {
         for hidden in &later.identity.hidden {
             let was_hidden =
@@ -295,7 +308,8 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Returns true if ids prove what became of a hidden column. It then passes on its names.
+    /// Looks up the previously hidden column by id, and returns true if it still exists or is known
+    /// to be dropped. If it exists, it inherits the reasons for which it was hidden.
     fn settle(&mut self, hidden: &HiddenColumn) -> bool {
         let Some(id) = &hidden.id else { return false };
         let Some(column) = self.columns.iter_mut().find(|column| column.id == hidden.id) else {
@@ -305,7 +319,9 @@ impl<'a> Memory<'a> {
         true
     }
 
-    /// Hides the column that has the hidden column's name, and withholds those that may be it.
+    /// Handles a previously hidden column that cannot be traced by id. The current column of the
+    /// same name inherits its reasons to be hidden, and other columns that could hold its values
+    /// are excluded.
     fn inherit_unproven(&mut self, before: &TableDescription, hidden: &HiddenColumn, is_own: bool) {
         let known = || {
             let hidden = before.identity.hidden.iter().map(|old| (&old.id, &old.name, false));
@@ -351,7 +367,8 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Withholds the generated columns that read a secret column and have no mask of their own.
+    /// Excludes each generated column that is computed from an excluded or masked column, unless a
+    /// rule already hides the generated column's own values.
     fn withhold_computed(&mut self) {
         let rules = self.rules;
         let secret_names = |column: &HiddenColumn| -> Vec<QualifiedColumn> {

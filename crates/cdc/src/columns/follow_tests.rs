@@ -6,7 +6,8 @@ use crate::schema::{
     LogicalType, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaHistory,
 };
 
-/// A source that restarts before every observation, so that only stored descriptions remember.
+/// A test source that restarts before each look at a table, so that it remembers only what the
+/// stored descriptions contain.
 #[derive(Default)]
 struct Source {
     rules: ColumnRules,

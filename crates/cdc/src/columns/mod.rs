@@ -21,7 +21,8 @@ pub struct ColumnRules {
     /// masks.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
-    /// One table's hidden columns, in the rules that [`Self::follow`] returns.
+    /// The hidden columns of one table. It is empty except in the rules that `follow` returns for
+    /// that table.
     remembered: Vec<HiddenColumn>,
 }
 

@@ -15,10 +15,11 @@ pub struct SchemaChange {
     pub version: u32,
     /// The delivered columns after the change. For a dropped table, its last columns.
     pub columns: Vec<Column>,
-    /// The partitioned tables that contain the table after the change, nearest first.
+    /// The partitioned tables that contain the table after the change, starting with its direct
+    /// parent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<Parent>,
-    /// Whether the dropped table's name already means another table.
+    /// For a dropped table, whether another table has already taken its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
     /// The differences, in the order of the variants of [`SchemaAction`].
@@ -34,14 +35,16 @@ pub enum SchemaAction {
     TableCreated,
     /// The table had another name.
     TableRenamed { from: String },
-    /// The name belonged to the table with this id. That table may still exist: in a swap, a later
-    /// change renames it.
+    /// The table took its name from another table, which has this `id`. The other table may still
+    /// exist: if two tables swap names, a later change renames it.
     TableReplaced { id: Option<String> },
     /// The table was dropped. If it was a partition, its rows have left its parents.
     TableDropped,
-    /// The table's rows have left these parents.
+    /// The table, a partition, was detached, so its rows no longer belong to these partitioned
+    /// tables.
     PartitionDetached { parents: Vec<Parent> },
-    /// The table's rows have joined the change's parents.
+    /// The table was attached as a partition, so its rows now belong to the tables in
+    /// `SchemaChange::parents`.
     PartitionAttached,
     /// A partitioned table that contains the table was renamed.
     ParentRenamed { id: Option<String>, from: String, to: String },
@@ -66,11 +69,12 @@ pub enum SchemaAction {
     Unknown,
 }
 
-/// The reason why a column left a description without a proved drop.
+/// The reason that a column is missing from a table's new description although it is not known to
+/// be dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RemovalReason {
-    /// A rule hides the column.
+    /// A column rule, such as `column.exclude.list`, excludes the column.
     Excluded,
     /// The source cannot tell what happened to the column.
     Unproven,
@@ -141,7 +145,7 @@ fn is_same_table(before: &TableDescription, after: &TableDescription) -> bool {
     }
 }
 
-/// Returns true if two versions of a table mean the same column.
+/// Returns true if `old` and `new`, taken from two versions of a table, are the same column.
 pub(super) fn is_same_column(old: &Column, new: &Column) -> bool {
     match (&old.id, &new.id) {
         (Some(old), Some(new)) => old == new,
@@ -182,7 +186,9 @@ fn partition_actions(before: &[Parent], after: &[Parent]) -> Vec<SchemaAction> {
         .collect()
 }
 
-/// Compares parents and limits. The names of the partition key's columns may have changed.
+/// Returns true if `old` and `new` are the same partitioned table with the same partition bounds.
+/// Unknown bounds match any, and the partition key's column names are ignored, as they may have
+/// changed.
 fn is_same_place(old: &Parent, new: &Parent) -> bool {
     let is_same_parent = match (&old.id, &new.id) {
         (Some(old), Some(new)) => old == new,
@@ -206,7 +212,8 @@ fn is_same_place(old: &Parent, new: &Parent) -> bool {
         }
 }
 
-/// Returns the proved drops, then the columns that left for another reason.
+/// Returns an action for each column that is gone in `after`: first those known to be dropped, then
+/// those that are missing for another reason.
 fn departures(before: &TableDescription, after: &TableDescription) -> Vec<SchemaAction> {
     let TableIdentity { dropped_columns, hidden, .. } = &after.identity;
     let is_dropped = |id: Option<&String>| id.is_some_and(|id| dropped_columns.contains(id));

@@ -14,8 +14,8 @@ use super::difference::{SchemaAction, SchemaChange, is_same_column};
 /// A point in the source's history: the position text and the event index.
 pub type At<'a> = (&'a str, u64);
 
-/// Returns an id for a table or column that the catalog does not identify. `origin` must be the same
-/// in every replay and differ for every other object, as a position and a name do.
+/// Derives an id for a table or column that has none in the catalog. `origin` must be unique to the
+/// object and the same in every replay, such as a position and a name.
 pub fn new_id(origin: &[&str]) -> String {
     let mut hash = Sha256::new();
     for part in origin {
@@ -30,26 +30,30 @@ pub fn new_id(origin: &[&str]) -> String {
 pub struct ObservedColumns {
     /// The columns, in the table's order.
     pub columns: Vec<Column>,
-    /// Whether the key flags come from the source's log. Flags from the current catalog are used in
-    /// a new version, but never cause one.
+    /// Whether the columns' `key` flags come from the database's change log. If they come from the
+    /// current catalog, a difference in them alone does not create a new table version.
     pub keys_certain: bool,
-    /// Whether the columns' nullability is known. The stream does not report it.
+    /// Whether the columns' nullability is known. If not, as when the change stream omits it, the
+    /// previous version's is kept.
     pub nulls_certain: bool,
-    /// The table's id, parents, proved drops and hidden columns. The history sets the revision.
+    /// The table's id, partition parents, dropped columns and hidden columns. `SchemaHistory` fills
+    /// in the `revision` field.
     pub identity: TableIdentity,
 }
 
-/// The description that applies at a point.
+/// The table description that applies at one point in the source's history, and its difference from
+/// the previous one.
 #[derive(Clone, Debug)]
 pub struct Resolved {
     /// The table version.
     pub description: Arc<TableDescription>,
     /// Whether the description is new and must be stored.
     pub fresh: bool,
-    /// The previous description, if this one begins here. After a rename it has the old name.
+    /// The previous description, if `description` begins at the requested point. After a rename it
+    /// has the old name.
     pub before: Option<Arc<TableDescription>>,
-    /// The change that consumers see, if the description begins here. A version that only adds ids
-    /// to a description from release 0.2.0 has none.
+    /// The schema change to deliver, if `description` begins at the requested point. It is `None`
+    /// for a version that only adds ids to a description from release 0.2.0.
     pub change: Option<SchemaChange>,
 }
 
@@ -104,7 +108,8 @@ impl SchemaHistory {
         current
     }
 
-    /// Returns the description of a table with these columns at this position and event index.
+    /// Returns the description of `table` that matches the columns `seen` at the point `at`, and
+    /// adds a new version if no stored one does.
     pub fn resolve(&mut self, table: &str, mut seen: ObservedColumns, at: At<'_>) -> Resolved {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
@@ -141,8 +146,8 @@ impl SchemaHistory {
         Resolved { description, fresh, before, change }
     }
 
-    /// Records a proved drop of the table with this id, or without an id of the table with this
-    /// name. Returns `None` if the table has no description or was dropped earlier.
+    /// Records that a table was dropped at `at`. The table is found by `id`, or by name if there is
+    /// no id. Returns `None` if it has no description or was dropped earlier.
     pub fn drop_table(&mut self, table: &str, id: Option<&str>, at: At<'_>) -> Option<Resolved> {
         let before = self.previous(table, id, at).filter(|known| !known.identity.is_dropped)?;
         let mut identity = TableIdentity { is_dropped: true, ..before.identity.clone() };
@@ -197,7 +202,8 @@ impl SchemaHistory {
         self.named(table).iter().filter(move |known| begins(known) == at)
     }
 
-    /// Returns true if `seen` proves the drop of a column that left an earlier version unproven.
+    /// Returns true if `seen` is the first proof that a column was dropped, where that column was
+    /// in an earlier version and is already missing from `known`.
     fn proves_late_drop(&self, known: &TableDescription, seen: &ObservedColumns) -> bool {
         let has = |version: &TableDescription, id: &String| {
             version.columns.iter().any(|column| column.id.as_ref() == Some(id))
@@ -218,12 +224,14 @@ impl SchemaHistory {
         Some(latest).filter(|known| known.table == table && !known.identity.is_dropped)
     }
 
-    /// Returns the versions under a name, except the drops of tables that had lost it.
+    /// Returns the versions stored under the name `table`, except those that record the drop of a
+    /// table after another table took its name.
     fn holders(&self, table: &str) -> impl Iterator<Item = &Arc<TableDescription>> + use<'_> {
         self.named(table).iter().filter(|known| !known.identity.is_displaced)
     }
 
-    /// Returns true if another table has had this version's name since.
+    /// Returns true if, just before `at`, the name in `known` was last used by a table with a
+    /// different id.
     fn has_lost_name(&self, known: &TableDescription, at: At<'_>) -> bool {
         let holder = self.named_before(&known.table, at).and_then(|last| last.identity.id.clone());
         holder.is_some() && known.identity.id.is_some() && holder != known.identity.id
@@ -306,7 +314,8 @@ fn has_same_names_and_types(known: &[Column], seen: &[Column]) -> bool {
             .all(|(old, new)| old.name == new.name && old.type_id == new.type_id)
 }
 
-/// Removes the bounds that would show values of a hidden column (rule R10).
+/// Removes partition bounds whose partition key includes a hidden column, because the bounds would
+/// reveal its values (rule R10).
 fn conceal_bounds(identity: &mut TableIdentity) {
     let TableIdentity { parents, hidden, .. } = identity;
     let is_hidden = |name: &String| hidden.iter().any(|column| column.name == *name);
@@ -315,7 +324,8 @@ fn conceal_bounds(identity: &mut TableIdentity) {
     }
 }
 
-/// Completes an observation with what the previous version knows.
+/// Completes the observed columns from the previous version `before`: the key flags and nullability
+/// where they are uncertain, and the ids of dropped columns.
 fn carried(mut seen: ObservedColumns, before: Option<&TableDescription>) -> ObservedColumns {
     let Some(before) = before else { return seen };
     // A version that only ids cause must not take a key from the current catalog.

@@ -39,7 +39,8 @@ pub struct Hash {
     /// The index in [`DIGESTS`].
     algorithm: usize,
     salt: String,
-    /// Debezium's first version hashes Java's serialization of the string.
+    /// Whether the hash covers Java's serialization of the string, as in version 1 of Debezium's
+    /// hash mask.
     is_serialized: bool,
     /// The column's declared length, which limits the digits.
     length: Option<usize>,

@@ -23,7 +23,8 @@ impl Dialect {
         }
     }
 
-    /// Quotes the last two parts of a qualified name, which leaves out Oracle's container.
+    /// Quotes the last two parts of a qualified table name. In Oracle, this omits the container
+    /// name.
     fn table(self, qualified: &str) -> String {
         let parts = name_parts(qualified);
         self.list(parts.iter().skip(parts.len().saturating_sub(2)), ".")
@@ -33,7 +34,8 @@ impl Dialect {
         names.map(|name| self.quote(name)).collect::<Vec<_>>().join(separator)
     }
 
-    /// Returns a column's name and type. Two dialects must repeat `not null` in every definition.
+    /// Returns a column's SQL definition: its name and type, and `not null` in the dialects that
+    /// require every definition to repeat it.
     fn definition(self, column: &Column) -> String {
         let is_required = !column.nullable && matches!(self, Self::MySql | Self::SqlServer);
         let constraint = if is_required { " not null" } else { "" };
@@ -70,7 +72,7 @@ struct Rename {
     to: String,
 }
 
-/// The statements of one change, while they are collected.
+/// A builder for the SQL statements that describe one schema change.
 struct Script<'a> {
     change: &'a SchemaChange,
     dialect: Dialect,

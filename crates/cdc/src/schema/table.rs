@@ -186,7 +186,7 @@ impl TableSchema {
         self
     }
 
-    /// Returns a copy in which every column outside the key is optional.
+    /// Returns a copy of this schema in which every column outside the key is optional.
     #[must_use]
     pub fn relaxed(&self) -> Self {
         let mut columns = self.columns.clone();

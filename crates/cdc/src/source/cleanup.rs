@@ -34,9 +34,11 @@ impl TableRead {
 pub enum Cleanup {
     /// No record.
     Nothing,
-    /// `snapshot_begin`, at which a trail's consumers empty their copy.
+    /// A `snapshot_begin` record, which tells a trail's consumers to discard the rows that they
+    /// have of the table.
     BeginMark,
-    /// `snapshot_end`.
+    /// A `snapshot_end` record, which tells a trail's consumers that the table's snapshot is
+    /// complete.
     EndMark,
     /// A truncate record, because rows without a key cannot have tombstones.
     Truncate,
@@ -45,7 +47,8 @@ pub enum Cleanup {
 }
 
 impl Cleanup {
-    /// Returns the operation if the cleanup is one record. A mark names the snapshot's `point`.
+    /// Returns the operation of the cleanup's record, or `None` for `Nothing` and `Tombstones`.
+    /// `point` is the snapshot's position, which the begin and end records carry.
     pub const fn op(self, point: &str) -> Option<Op<'_, NoRow>> {
         match self {
             Self::BeginMark => Some(Op::SnapshotBegin(point)),

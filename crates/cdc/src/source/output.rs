@@ -35,7 +35,7 @@ pub type NoRow = &'static [Cell<'static>];
 pub struct RowFault {
     /// The cause. It must not quote column values, because gap records repeat it.
     pub cause: String,
-    /// The action that lets such a row through.
+    /// The advice that tells an operator how to make such a row deliverable.
     pub fix: String,
 }
 
@@ -100,19 +100,20 @@ pub struct Gap {
     pub dead_letter: Option<Bytes>,
 }
 
-/// The position and time that the records of one snapshot step share, and the next event index.
+/// The position and time shared by a run of snapshot records, such as one chunk, and the event
+/// index of the next record.
 #[derive(Clone, Debug)]
 pub struct Stamp {
     /// The position, as text that sorts in log order.
     pub point: String,
     /// The event index of the next record.
     pub index: u64,
-    /// The time of the step, in microseconds since 1970.
+    /// The time that the records share, in microseconds since 1970.
     pub time_us: i64,
 }
 
 impl Stamp {
-    /// Starts a step at this position and the current time.
+    /// Returns a stamp with the position `point` and the current time.
     pub fn new(point: String) -> Self {
         Self { point, index: 0, time_us: now_us() }
     }
@@ -216,7 +217,8 @@ impl Output {
         })
     }
 
-    /// Gives a table that an earlier run delivered its topic back, before another table claims it.
+    /// Reserves the topic that an earlier run used for this table, so that no other table can claim
+    /// it.
     pub fn restore_topic(&mut self, name: &impl Name) {
         if self.settings.is_per_table && self.history.knows(&name.to_string()) {
             self.topics.restore(&name.to_string(), &self.wanted_topic(name));
@@ -258,8 +260,8 @@ impl Output {
         Ok(())
     }
 
-    /// Appends the records of a change, and returns the size of the largest. This is the first step
-    /// of [`Self::change`], for a source that words its own errors.
+    /// Appends the records of a change, and returns the size of the largest. Unlike `change`, it
+    /// leaves an undeliverable row to the caller, for a source that builds its own error messages.
     ///
     /// # Errors
     /// When the change cannot be delivered. Nothing is appended then.

@@ -21,7 +21,8 @@ pub struct Dialect {
     pub offset_code: &'static str,
     /// The error code for a value that cannot be delivered.
     pub value_code: &'static str,
-    /// Checks that an SQL condition cannot leave its parentheses under the database's quoting.
+    /// Checks that an SQL condition cannot close the parentheses that will enclose it in a query,
+    /// given the database's quoting rules.
     pub check_condition: fn(&str) -> Result<(), &'static str>,
 }
 
@@ -165,16 +166,17 @@ impl SourceSettings {
         })
     }
 
-    /// Returns the response to a table that changes without row events (rule R7). Unless one is
-    /// configured, it is a snapshot, or `fallback` under `no_data` and with transforms.
+    /// Returns the response to a table that changes without row events (rule R7). If none is
+    /// configured, it is a snapshot, or `fallback` if `snapshot.mode` is `no_data` or transforms
+    /// are used.
     pub fn handling(&self, fallback: ChangeHandling) -> ChangeHandling {
         // Transforms may turn rows into events, which a second snapshot would send again.
         let reads = self.snapshot.reads_data() && self.options.path != RecordPath::Transformed;
         self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
     }
 
-    /// Under `no_data`, extends a remedy that advises starting over. The mode must first be set to
-    /// `initial`, or no table would be read.
+    /// Returns `error` with its remedy adapted to `snapshot.mode=no_data`. Advice to start over
+    /// then begins with setting the mode to `initial`, or no table would be read.
     pub fn advised(&self, error: ConnectorError) -> ConnectorError {
         if self.snapshot.reads_data() {
             return error;

@@ -23,8 +23,8 @@ struct Cause {
     subject: String,
 }
 
-/// The current warnings of a task. A cause is a kind and a subject, such as a table. Its warning is
-/// logged when it is raised or its text changes, and shown until it is cleared.
+/// The current warnings of a task, keyed by cause: a kind of warning and a subject, such as a
+/// table. A warning is logged when it is raised or its text changes, and shown until it is cleared.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings(BTreeMap<Cause, String>);
 
@@ -78,9 +78,9 @@ impl Warnings {
 pub struct Status {
     /// One sentence that says whether the task makes progress.
     pub activity: String,
-    /// The figures of the sentence.
+    /// The values that `activity` mentions, as named facts.
     pub facts: Vec<Fact>,
-    /// The tables whose consumers have a wrong copy.
+    /// The stale tables, whose rows at consumers may differ from those in the database.
     pub stale_tables: Vec<StaleTable>,
 }
 

@@ -21,10 +21,12 @@ pub trait Entry: Serialize + DeserializeOwned {
     fn id(&self) -> (Self::Id, bool);
 }
 
-/// Identifies the records that an offset covers.
+/// A point in the state topic. A source offset stores it to identify the state records that a
+/// restart must load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mark {
-    /// A random number. Records of another epoch are ignored.
+    /// A random number chosen when the source starts without stored state. Records written under
+    /// another epoch are ignored.
     pub epoch: u64,
     /// The sequence number of the last covered record.
     pub sequence: u64,
@@ -88,14 +90,16 @@ impl<E: Entry> StoredRecords<E> {
 pub struct Journal<I> {
     epoch: u64,
     sequence: u64,
-    /// The record that holds each entry.
+    /// The sequence number of the record that holds each entry's current value.
     current: HashMap<I, u64>,
-    /// Records to delete, each after the sequence number that must be stored first.
+    /// The records to delete, as pairs: the sequence number that a stored offset must cover first,
+    /// and the sequence number of the record to delete.
     obsolete: VecDeque<(u64, u64)>,
 }
 
 impl<I: Eq + Hash> Journal<I> {
-    /// Returns the entries that `mark` covers, oldest first. Without a mark a new epoch begins.
+    /// Returns a journal that continues at `mark`, and the entries that `mark` covers, oldest
+    /// first. Without a mark, the state starts empty under a new epoch.
     pub fn open<E: Entry<Id = I>>(records: StoredRecords<E>, mark: Option<Mark>) -> (Self, Vec<E>) {
         let (epoch, sequence) = mark.map_or_else(
             || (uuid::Uuid::new_v4().as_u64_pair().0, 0),
@@ -121,7 +125,8 @@ impl<I: Eq + Hash> Journal<I> {
         Mark { epoch: self.epoch, sequence: self.sequence, entries: self.current.len() }
     }
 
-    /// Returns the key and value of the next record.
+    /// Assigns `entry` the next sequence number, and returns the key and value of its state topic
+    /// record.
     pub fn append(&mut self, entry: impl Entry<Id = I>, generation: Generation) -> (Bytes, Bytes) {
         self.sequence += 1;
         self.supersede(&entry, self.sequence, self.sequence);

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use crate::route::TopicRegistry;
 use crate::schema::TableSchema;
 
-/// Memory limit for the keys of one pass over a topic. A larger topic is read in several passes,
-/// each for a share of the keys.
+/// The memory limit for the keys of one pass over a topic. A larger topic is read in several
+/// passes, each for a subset of the keys, chosen by hash.
 const PASS_BYTES: usize = 64 << 20;
 
 /// Maximum number of keys in one batch.
@@ -67,8 +67,8 @@ impl Search {
         let _ = found.send(Ok(None)).await;
     }
 
-    /// Reads the topic once, and returns the vanished keys of one share. Returns `None` if the
-    /// share's keys do not fit into memory.
+    /// Reads the topic once, and returns the keys that the table no longer has among those that
+    /// `is_in_share` selects. Returns `None` if the selected keys do not fit into memory.
     async fn pass(
         &self,
         store: &dyn TaskStore,
@@ -133,8 +133,9 @@ impl Search {
     }
 }
 
-/// Returns a key or value without its schema. After a key's type changed, a consumer reads the old and
-/// the new bytes as one key, so a tombstone for the old would delete the row.
+/// Returns an encoded key or value without its embedded schema or schema registry header. Keys are
+/// compared in this form: after a key's type changed, a consumer reads the old and the new bytes as
+/// one key, so a tombstone for the old would delete the row.
 fn payload(key: &[u8]) -> &[u8] {
     #[derive(Deserialize)]
     struct Wrapped<'a> {

@@ -14,7 +14,8 @@ pub trait CapturedTables<N: Name> {
     /// Returns the tables that can be read.
     fn captured(&self) -> Vec<N>;
 
-    /// Returns the names by which a pattern selects a table, the most specific first.
+    /// Returns the names of a table that a signal's patterns are matched against, the most specific
+    /// first.
     fn pattern_names(&self, name: &N) -> Vec<String> {
         vec![name.plain()]
     }
@@ -47,7 +48,7 @@ enum Kind<N> {
     Nothing,
 }
 
-/// A signal whose tables are resolved, for [`Jobs::apply`].
+/// A parsed signal, with the captured tables that it selects. It is the input of `Jobs::apply`.
 #[derive(Debug)]
 pub struct Command<N> {
     id: String,
@@ -84,7 +85,8 @@ impl<N: Name> Command<N> {
         Self { id, kind }
     }
 
-    /// Resolves one of Debezium's signals.
+    /// Converts one of Debezium's signals into a command, matching its patterns against the
+    /// captured tables.
     pub fn of_signal(
         debezium::Signal { id, action }: debezium::Signal,
         settings: &SourceSettings,
@@ -201,7 +203,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 pub enum Plan {
     /// The action's outcome, or `None` if the action is unknown.
     Done(Option<connector::Outcome>),
-    /// The source must resolve the tables, and pass them to [`Arguments::outcome`].
+    /// A snapshot request. The source must look up the tables that it names, and pass them to
+    /// `Arguments::outcome`.
     Snapshot(Arguments),
 }
 

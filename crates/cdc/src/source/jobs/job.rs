@@ -5,12 +5,12 @@ use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of jobs that wait for one table. One more replaces them with a snapshot of
-/// the whole table.
+/// The maximum number of queued snapshot jobs for one table. If another arrives, a snapshot of the
+/// whole table replaces them.
 const WAITING_JOBS: usize = 64;
 
-/// The part of a job that only its source understands, such as the last key that was read. Its
-/// fields are stored among those of the job.
+/// The source-specific progress of a snapshot job, such as the last key that was read. Its fields
+/// are flattened into the job's stored JSON.
 pub trait Cursor: Clone + Default + PartialEq + Debug {
     /// Returns true if the job may have written records.
     fn has_begun(&self) -> bool;
@@ -25,7 +25,8 @@ pub trait Cursor: Clone + Default + PartialEq + Debug {
         true
     }
 
-    /// Keeps the facts that outlast a job which this one replaces.
+    /// Copies into this cursor any state that must survive from a queued job that this cursor's job
+    /// replaces.
     fn inherit(&mut self, _replaced: &Job<Self>) {}
 }
 
@@ -51,7 +52,8 @@ pub struct Job<C> {
 }
 
 impl<C: Cursor> Job<C> {
-    /// Returns true if the job replaces everything that consumers have of the table.
+    /// Returns true if the job reads the whole table, so that its rows replace those that consumers
+    /// have.
     pub fn replaces(&self) -> bool {
         self.condition.is_none() && self.cursor.covers_table()
     }
@@ -61,7 +63,8 @@ impl<C: Cursor> Job<C> {
         self.request.is_some() && self.reason.is_none()
     }
 
-    /// Returns the reason that consumers' copies are wrong if the job ends now.
+    /// Returns the reason that the table would be stale if the job were abandoned now, or `None` if
+    /// the job has not begun or reads only part of the table.
     fn unfinished(&self) -> Option<String> {
         (self.cursor.has_begun() && self.replaces())
             .then(|| "its snapshot is incomplete".to_owned())
@@ -93,21 +96,22 @@ pub struct Outcome {
     pub rows: u64,
     /// The id of the job's request.
     pub request: Option<String>,
-    /// The cause of the failure, the job or the staleness.
+    /// The error if the job failed. Otherwise, the reason that the connector started the job or
+    /// marked the table stale.
     pub reason: Option<String>,
-    /// The reason that consumers' copies still differ from the table after the job.
+    /// The reason that the table is still stale after the job, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale: Option<String>,
 }
 
 impl Outcome {
-    /// Returns the reason that consumers' copies differ from the table, if they do.
+    /// Returns the reason that the table is stale, or `None` if it is not.
     pub fn stale_reason(&self) -> Option<&String> {
         self.stale.as_ref().or(self.reason.as_ref().filter(|_| self.state == Ending::Stale))
     }
 }
 
-/// The snapshots of one table.
+/// The queued snapshot jobs of one table, and the outcome of its last job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TableJobs<C> {
     /// The jobs in the order in which they run.
@@ -168,7 +172,8 @@ impl<C: Cursor> TableJobs<C> {
         Some(job)
     }
 
-    /// Returns the reason that consumers' copies are wrong, unless a waiting job repairs them.
+    /// Returns the reason that the table is stale, or `None` if it is not or a queued job will read
+    /// all of it again.
     pub fn stale_reason(&self) -> Option<&String> {
         self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::replaces))
     }

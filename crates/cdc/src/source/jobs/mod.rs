@@ -30,7 +30,7 @@ struct Place<N> {
 /// [`Self::is_paused`], and passes [`Self::take_notifications`] to the output.
 #[derive(Clone, Debug)]
 pub struct Jobs<N, C> {
-    /// Whether a signal has paused every job but the first snapshots.
+    /// Whether a signal has paused the jobs. A table's first snapshot runs regardless.
     pub is_paused: bool,
     tables: BTreeMap<N, TableJobs<C>>,
     queue: BTreeSet<Place<N>>,
@@ -55,12 +55,12 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
-    /// Returns the snapshots of each table that has a job or an outcome.
+    /// Returns the queued jobs and last outcome of each table that has either.
     pub const fn tables(&self) -> &BTreeMap<N, TableJobs<C>> {
         &self.tables
     }
 
-    /// Modifies the snapshots of a table.
+    /// Calls `change` on a table's jobs and last outcome, and updates the queue to match.
     pub fn change_table<T>(&mut self, name: &N, change: impl FnOnce(&mut TableJobs<C>) -> T) -> T {
         let place = |table: &TableJobs<C>| {
             Some(Place { is_waiting: !table.jobs.front()?.cursor.has_begun(), name: name.clone() })
@@ -83,12 +83,13 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         result
     }
 
-    /// Forgets the snapshots of a table, and returns them.
+    /// Removes and returns a table's jobs and last outcome.
     pub fn remove(&mut self, name: &N) -> TableJobs<C> {
         self.change_table(name, std::mem::take)
     }
 
-    /// Replaces the snapshots of a table, for example with stored ones or those of its former name.
+    /// Replaces a table's jobs and last outcome, for example with those loaded from the state topic
+    /// or those kept under its former name.
     pub fn set(&mut self, name: &N, snapshots: TableJobs<C>) {
         self.change_table(name, |table| *table = snapshots);
     }
@@ -132,8 +133,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.change_table(name, |table| table.queue(job));
     }
 
-    /// Ends a table's current job. `failure` is the cause of [`Ending::Failed`]. A job that does not
-    /// complete leaves the table stale if it had begun to replace it, or was meant to repair it.
+    /// Ends a table's current job. `failure` is the cause of `Ending::Failed`. An incomplete job
+    /// leaves the table stale if it had begun a whole-table read, or was meant to repair the table.
     pub fn end(&mut self, name: &N, ending: Ending, failure: Option<String>) {
         let tables = self.job(name).map(|job| self.collections(job)).unwrap_or_default();
         let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
@@ -164,13 +165,13 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         });
     }
 
-    /// Records that consumers' copies of a table are wrong until a whole snapshot completes.
+    /// Marks a table as stale until a snapshot of the whole table completes.
     pub fn mark_stale(&mut self, name: &N, reason: String) {
         let outcome = Outcome { state: Ending::Stale, reason: Some(reason), ..Outcome::default() };
         self.change_table(name, |table| table.last = Some(outcome));
     }
 
-    /// Returns the tables whose consumers have a wrong copy that no waiting job repairs.
+    /// Returns the stale tables, except those that a queued job will read again in full.
     pub fn stale_tables(&self) -> Vec<StaleTable> {
         let stale = |name: &N| {
             let reason = self.tables.get(name)?.stale_reason()?.clone();
@@ -193,13 +194,14 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
-    /// Returns true if there are tables to store or notifications to write.
+    /// Returns true if any table's jobs or outcome must be stored, or notifications must be
+    /// written.
     #[inline]
     pub fn has_changes(&self) -> bool {
         !self.changed.is_empty() || self.notifications.as_ref().is_some_and(|all| !all.is_empty())
     }
 
-    /// Returns the tables whose snapshots changed since the last call.
+    /// Returns the tables whose jobs or last outcome changed since the last call.
     pub fn take_changed(&mut self) -> BTreeSet<N> {
         std::mem::take(&mut self.changed)
     }

@@ -19,7 +19,8 @@ pub struct TableReport {
     /// The number of rows delivered, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<String>,
-    /// The cause of the job, its failure or the staleness.
+    /// The error if the job failed. Otherwise, the reason that the connector started the job or
+    /// marked the table stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The id of the request.

@@ -54,7 +54,7 @@ pub struct Context<S: DatabaseSource> {
     pub(super) signal_topics: Vec<SignalTopic>,
     pub(super) next_tick: Instant,
     pub(super) next_heartbeat: Instant,
-    /// The last offset between two transactions that was passed to the worker.
+    /// The last offset that was passed to the worker while no transaction was partly delivered.
     sent: S::Offset,
 }
 
@@ -114,8 +114,8 @@ impl<S: DatabaseSource> Context<S> {
         self.follow_signals().await
     }
 
-    /// Stores a first offset at once, so that a restart cannot begin at a later point, and
-    /// continues at it. If it replaces a stored offset, a new generation begins.
+    /// Stores `offset` as the starting point and resumes from it. It is stored at once, so that a
+    /// restart cannot begin later. If `replaces_stored` is true, a new generation begins.
     ///
     /// # Errors
     /// As [`Self::resume`], and when the offset cannot be stored.
@@ -159,7 +159,7 @@ impl<S: DatabaseSource> Context<S> {
         Ok(())
     }
 
-    /// Returns the offset as the position of a record.
+    /// Returns a copy of the current offset, for use as a record's position.
     pub fn position(&self) -> Arc<dyn Position> {
         Arc::new(self.offset.clone())
     }
@@ -170,8 +170,8 @@ impl<S: DatabaseSource> Context<S> {
         self.state.has_changes(&self.jobs)
     }
 
-    /// Appends the changes of the state and the jobs. The offset covers them afterwards, so they
-    /// count from the next record on that carries it.
+    /// Appends state topic records for the changed state and jobs, and makes `self.offset` cover
+    /// them. A restart sees them only once that offset, carried by a later record, is stored.
     pub fn save_state(&mut self) {
         if self.has_changes() {
             self.save_state_at(&self.position());
@@ -187,7 +187,8 @@ impl<S: DatabaseSource> Context<S> {
         }
     }
 
-    /// Gives the newest record the offset as its position, which must cover all records so far.
+    /// Sets the position of the newest record in the output to `self.offset`, which must cover all
+    /// records so far.
     pub fn end_batch(&mut self) {
         let is_between = !self.offset.is_inside_transaction();
         if let Some(last) = self.output.records.last_mut() {
@@ -201,7 +202,7 @@ impl<S: DatabaseSource> Context<S> {
         self.output.bytes >= BATCH_BYTES || self.output.records.len() >= BATCH_RECORDS
     }
 
-    /// Passes all records to the worker. Between two transactions, it also passes the offset, which
+    /// Passes all records to the worker. Outside a transaction, it also passes `self.offset`, which
     /// must cover those records. Nothing is lost if this call is cancelled.
     ///
     /// # Errors
@@ -301,8 +302,8 @@ impl<S: DatabaseSource> Context<S> {
         Ok(())
     }
 
-    /// Finds the rows of an interrupted snapshot step that reached `topic`, for
-    /// [`Output::take_delivered`]. The step's records have the position `point`.
+    /// Loads the keys of the snapshot rows that reached `topic` with the position `point` before an
+    /// interruption, so that `Output::take_delivered` can recognize those rows.
     ///
     /// # Errors
     /// When the log cannot be read.
@@ -323,7 +324,8 @@ impl<S: DatabaseSource> Context<S> {
         self.store.read_newest_first(topic, &mut take).await
     }
 
-    /// Replaces the status sentence during a long step.
+    /// Replaces the activity sentence in the task's status, to show progress during a long
+    /// operation.
     pub fn show_activity(&self, activity: String) {
         self.links.shared.status.send_modify(|status| status.activity = activity);
     }

@@ -119,7 +119,8 @@ impl<S: DatabaseSource> Context<S> {
         self.shared().options.columns.follow(&self.output.history, &seen, (table.since, 0))
     }
 
-    /// Reads a table again, or reports it as stale, if consumers lack the values of some columns.
+    /// Queues a snapshot of a table, or reports it as stale, when the `revealed` columns are no
+    /// longer hidden. Consumers lack their values in existing rows.
     fn repair_revealed(&mut self, name: &S::Name, revealed: &[String]) {
         if revealed.is_empty() {
             return;

@@ -17,7 +17,8 @@ use crate::task::topic_end;
 /// changes.
 const TICK: Duration = Duration::from_millis(50);
 
-/// A request to deliver everything that was committed before it.
+/// A pending request to deliver every change that the database committed before the request was
+/// made.
 struct Barrier<E> {
     /// The number of the request within this run.
     number: u64,
@@ -74,9 +75,9 @@ pub(super) fn is_complete<S: DatabaseSource>(context: &Context<S>) -> bool {
     !context.shared().snapshot.streams() && context.jobs.is_idle()
 }
 
-/// Does the periodic work if it is due: signals, a checkpoint of changed state, the heartbeat and
-/// the status. A source calls this during a long step, whenever its offset covers all its records.
-/// A snapshot job may be replaced or cancelled by it.
+/// Does the periodic work if due: signals, a checkpoint, the heartbeat and the status. It may
+/// replace or cancel a snapshot job. During a long operation, a source calls it whenever its offset
+/// covers all its records.
 ///
 /// # Errors
 /// When the task was stopped, or the source fails.
@@ -147,8 +148,9 @@ pub fn publish_status<S: DatabaseSource>(source: &mut S) {
     source.context().publish(status);
 }
 
-/// Opens the newest requested barrier, and tells the task once it is passed. `passed` is the number
-/// of the last barrier that was.
+/// Works on the newest barrier, a request to deliver everything committed so far, and tells the
+/// task once that is done. `open` is the barrier in progress, and `passed` the number of the last
+/// completed one.
 async fn advance_barrier<S: DatabaseSource>(
     source: &mut S,
     open: &mut Option<Barrier<S::LogEnd>>,

@@ -27,18 +27,19 @@ pub struct Header<H> {
     pub own: H,
 }
 
-/// The identity of an entry.
+/// The key of one entry in a source's stored state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EntryId<N> {
     /// The [`Header`].
     Header,
     /// The state of a table.
     Table(N),
-    /// The snapshots of a table.
+    /// The snapshot jobs of a table, and the outcome of its last job.
     Snapshots(N),
 }
 
-/// The mapping between a source's state and its stored entries.
+/// A source's format for entries in the state topic, with conversions to and from its state in
+/// memory.
 pub trait StateEntry<S: DatabaseSource>: journal::Entry<Id = EntryId<S::Name>> {
     /// Applies a stored entry.
     fn restore(self, state: &mut State<S>, jobs: &mut JobsOf<S>);
@@ -46,7 +47,7 @@ pub trait StateEntry<S: DatabaseSource>: journal::Entry<Id = EntryId<S::Name>> {
     /// Returns the entry that stores the present value of `id`.
     fn current(id: EntryId<S::Name>, state: &State<S>, jobs: &JobsOf<S>) -> Self;
 
-    /// Returns the entry that holds a table's snapshots.
+    /// Returns the id of the entry that stores a table's snapshot jobs.
     fn id_of_jobs(table: S::Name) -> EntryId<S::Name> {
         EntryId::Snapshots(table)
     }
@@ -61,7 +62,7 @@ pub enum Entry<N, T, C, H> {
     Header(Header<H>),
     /// The state of a table.
     Table(N, Option<T>),
-    /// The snapshots of a table.
+    /// The snapshot jobs of a table, and the outcome of its last job.
     Snapshots(N, Option<TableJobs<C>>),
 }
 
@@ -134,7 +135,7 @@ impl<S: DatabaseSource> State<S> {
         (state, jobs)
     }
 
-    /// Returns the mark that covers all records so far.
+    /// Returns the `Mark` that an offset must store to cover all state topic records so far.
     pub fn mark(&self) -> Mark {
         self.journal.mark()
     }
@@ -144,7 +145,7 @@ impl<S: DatabaseSource> State<S> {
         &self.header
     }
 
-    /// Returns the header for a change.
+    /// Returns the state that belongs to no table, for modification.
     pub fn header_mut(&mut self) -> &mut Header<S::Header> {
         self.changed.insert(EntryId::Header);
         &mut self.header

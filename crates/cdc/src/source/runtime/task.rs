@@ -18,7 +18,8 @@ use crate::task::Background;
 /// The maximum duration of one poll. The connector contract allows 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
-/// A message from the loop to the task. Messages keep their order.
+/// A message from the source's background loop to the task that the worker polls. Messages keep
+/// their order.
 pub(super) enum Message {
     Items {
         items: Vec<SourceItem>,
@@ -29,23 +30,25 @@ pub(super) enum Message {
         offset: SourceOffset,
         done: oneshot::Sender<()>,
     },
-    /// The barrier with this number is passed.
+    /// The barrier with this number is passed: every change committed before it was requested has
+    /// been sent.
     Passed(u64),
-    /// The only snapshot is complete, and no message follows.
+    /// The snapshot of `snapshot.mode=initial_only` is complete, and no message follows.
     Complete,
     Failed(ConnectorError),
 }
 
-/// The values that both the task and the loop use.
+/// The values shared between the task and the source's background loop.
 pub(super) struct Shared {
     pub(super) status: watch::Sender<Status>,
-    /// The state topic's sequence number in the stored offset.
+    /// The sequence number of the last state topic record that the stored offset covers.
     pub(super) stored: AtomicU64,
-    /// The number of barriers that were requested.
+    /// The number of barriers requested so far. A barrier is a request to deliver everything
+    /// committed before it.
     pub(super) barriers: AtomicU64,
 }
 
-/// The loop's links to its task.
+/// The channel and shared values through which the source's background loop reaches its task.
 pub(super) struct Links {
     pub(super) messages: mpsc::Sender<Message>,
     pub(super) shared: Arc<Shared>,
@@ -151,8 +154,8 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
         Ok(Vec::new())
     }
 
-    /// Notes which records of the state topic are superseded for good. The database needs no
-    /// confirmation.
+    /// Notes the last state topic record that the stored offset covers, so that the records
+    /// superseded up to there can be deleted. The database needs no confirmation.
     async fn committed(&mut self, position: &dyn Position) -> Result<()> {
         let offset = S::Offset::parse(&position.offset()).ok().flatten();
         if let Some(mark) = offset.as_ref().and_then(StoredOffset::state) {

@@ -29,7 +29,8 @@ pub trait StoredOffset: Position + Clone + PartialEq + Default + 'static {
     /// The reason that the offset is invalid.
     fn parse(stored: &SourceOffset) -> Result<Option<Self>, String>;
 
-    /// Returns the records of the state topic that belong to this offset, if any were written.
+    /// Returns the `Mark` that identifies the state topic records that this offset covers, or
+    /// `None` if none were written.
     fn state(&self) -> Option<Mark>;
 
     /// Makes the offset cover the records of the state topic up to `mark`.
@@ -201,11 +202,11 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     type Header: Clone + Default + Send;
     /// The stored form of the state. A new source uses [`Entry`](super::Entry).
     type Entry: StateEntry<Self> + Send;
-    /// The end of the database's log at the time of a barrier.
+    /// A position at the end of the database's change log, as `log_end` returns it.
     type LogEnd: Send + Sync;
 
-    /// Whether a start opens the source although its snapshot under `initial_only` is complete, so
-    /// that it can read the tables that were added since.
+    /// Whether `open` is called even if the snapshot of `snapshot.mode=initial_only` is complete,
+    /// so that the source can read tables added since then.
     const OPENS_WHEN_COMPLETE: bool = false;
 
     /// Connects, calls [`Context::resume`] or [`Context::begin`], lists the tables, and queues
@@ -236,7 +237,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// When a job that the connector needs has failed, or a row cannot be delivered.
     async fn read_chunk(&mut self, table: &Self::Name) -> Result<bool>;
 
-    /// Starts a barrier: returns a point after everything that is committed by now.
+    /// Returns a position after everything that the database has committed so far. The runtime
+    /// calls it when asked to deliver all changes up to now.
     ///
     /// # Errors
     /// When the database cannot be queried.
