@@ -168,8 +168,8 @@ impl Settings {
         }
     }
 
-    /// Returns true if the target is meant to have the source's rows and nothing else. Only then may
-    /// a schema change remove values.
+    /// Returns true if the target is meant to have the source's rows and nothing else. A schema
+    /// change may remove values from the target only in that case.
     pub(crate) fn is_exact_copy(&self) -> bool {
         self.sweeps && self.write_mode == WriteMode::Mirror
     }

@@ -9,17 +9,19 @@ use crate::record::{Partition, Shape, ShapeColumn, TableName};
 use crate::sql::{Column, Marker, Table};
 use crate::types::{Engine, SqlType};
 
-/// The copy of one source table, which is stored in the target under the table's id.
+/// The sink's record of which target table and columns hold one source table. That target table is
+/// called the source table's copy. The record is stored in the target, under the source table's id.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Mapping {
     pub(crate) id: String,
-    /// The copy's name in the target.
+    /// The current name of the target table.
     pub(crate) table: TableName,
-    /// The target name that follows from the source's name. `table` differs while the copy is set
-    /// aside, or after somebody has renamed it ahead of the sink.
+    /// The target table name that is derived from the source table's name. `table` differs from it
+    /// while the table has a placeholder name (see `set_aside`), or if somebody renamed the table
+    /// before the sink did.
     pub(crate) wanted: TableName,
-    /// The source and its table.
+    /// The source connector's `topic.prefix` and the source table's full name.
     pub(crate) origin: Option<(String, String)>,
     pub(crate) generation: String,
     /// The revision of the newest description that was applied.
@@ -28,23 +30,26 @@ pub(crate) struct Mapping {
     /// Whether the sink created the table, and so may drop it.
     pub(crate) is_created: bool,
     pub(crate) is_dropped: bool,
-    /// Whether the target has no table for this source table alone, so that its ids are not followed.
+    /// Whether this source table has no target table to itself. The sink then finds the table and
+    /// its columns by name, not by id.
     pub(crate) is_shared: bool,
     /// Whether the source's partitions have target tables of their own.
     pub(crate) is_split: bool,
-    /// Whether rows arrive under the table's own name, so that its partitions may be unknown.
+    /// Whether rows have arrived under this table's own name instead of a partition's. If so, the
+    /// table may have partitions that the sink does not know.
     pub(crate) has_own_rows: bool,
-    /// Set for a partition whose rows are in the copy of its partitioned table.
+    /// The partition details, if this source table is a partition whose rows are written to the
+    /// target table of its partitioned table.
     pub(crate) member: Option<Member>,
     /// All columns of the target table, in its order.
     pub(crate) columns: Vec<MappedColumn>,
     /// The ids of the key's columns, sorted.
     pub(crate) key: Vec<String>,
-    /// The ids of the columns whose values only a snapshot can supply. The table's id stands for
-    /// whole rows.
+    /// The ids of the columns whose values are missing or wrong in the target until a snapshot
+    /// supplies them. If whole rows are missing, the list contains the table's id.
     pub(crate) unfilled: Vec<String>,
-    /// The names of the columns that need no search for foreign values before they hold a source
-    /// column, because the sink is adding them or has searched them.
+    /// The names of the target columns that can be assigned to a source column without a check for
+    /// existing values, because the sink is adding them or has already checked them.
     #[serde(skip)]
     pub(crate) cleared: Vec<String>,
 }
@@ -52,7 +57,8 @@ pub(crate) struct Mapping {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) partition: Partition,
-    /// The order in which the sink met the partitions. Where bounds overlap, the later one counts.
+    /// The partition's number in the order in which the sink first saw the partitions. If the
+    /// bounds of two partitions overlap, the rows there belong to the one with the higher number.
     pub(crate) sequence: u64,
 }
 
@@ -62,19 +68,21 @@ pub(crate) struct MappedColumn {
     pub(crate) name: String,
     pub(super) number: u32,
     pub(super) declared: String,
-    /// The source column that it holds. `None` for a column of the target's own.
+    /// The source column whose values this target column holds. `None` for a column that exists
+    /// only in the target.
     pub(super) holds: Option<SourceColumn>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct SourceColumn {
     pub(super) id: String,
-    /// The target name that follows from the source's name.
+    /// The target column name that is derived from the source column's name.
     pub(super) name: String,
-    /// The target type that follows from the source's type.
+    /// The target column type that is derived from the source column's type.
     pub(super) declared: String,
     pub(super) state: ColumnState,
-    /// The id that the column had before the source lost track of it. The source may return to it.
+    /// The column's first id, if the source connector assigned a new id because it could not prove
+    /// that the column was the same. The connector may use the first id again later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_id: Option<String>,
 }
@@ -89,8 +97,8 @@ pub(super) enum ColumnState {
     Obsolete,
 }
 
-/// Returns the name under which a table or a column waits while another one has its name. It fits
-/// both targets' limits.
+/// Returns the placeholder name, `NAME__old_HASH`, to which a table or column is renamed when
+/// another one needs its name. The result fits the name length limits of PostgreSQL and MySQL.
 pub(crate) fn set_aside(name: &str, id: &str) -> String {
     let digest = base16ct::lower::encode_string(&Sha256::digest(id)[..4]);
     format!("{}__old_{digest}", &name[..name.floor_char_boundary(49)])
@@ -112,12 +120,13 @@ impl Mapping {
         Self { id: id.to_owned(), table, wanted, origin: shape.source.clone(), ..Self::default() }
     }
 
-    /// Returns the name that the copy gets when another table takes its name.
+    /// Returns the placeholder name that the target table gets when another table takes its name.
     pub(crate) fn aside_name(&self) -> TableName {
         TableName { table: set_aside(&self.wanted.table, &self.id), ..self.wanted.clone() }
     }
 
-    /// Returns whether a target table is this copy, or `None` if its marker cannot tell.
+    /// Returns whether `table` is the target table that this mapping refers to, by comparing their
+    /// `Marker`s. Returns `None` if there is no stored marker or the comparison is inconclusive.
     pub(crate) fn recognizes(&self, table: &Table) -> Option<bool> {
         self.marker.as_ref()?.is_same(&table.marker)
     }
@@ -146,7 +155,8 @@ impl Mapping {
         self.columns.iter().find(|column| column.id() == Some(id))
     }
 
-    /// Returns the id and the target name of the delivered column that the source calls `name`.
+    /// Looks up a column that records currently contain by its source-derived `name`, and returns
+    /// its id and its actual name in the target.
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {
         self.columns.iter().find_map(|column| {
             let source =
@@ -181,8 +191,9 @@ impl Mapping {
         })
     }
 
-    /// Finds each mapped column in the target's catalog, whoever has renamed it. Returns the ids of
-    /// the shape's columns that are gone, or that it may have mistaken for each other.
+    /// Finds each mapped column in `table`, even if it was renamed, and updates the mapping.
+    /// Returns the ids of the columns of `shape` that were not found or that may have been mixed up
+    /// with each other.
     pub(crate) fn locate(&mut self, engine: Engine, shape: &Shape, table: &Table) -> Vec<String> {
         let old = std::mem::take(&mut self.columns);
         let is_known = |name: &str| old.iter().any(|column| column.name == name);
@@ -244,8 +255,9 @@ pub(super) fn new_name<'a>(column: &MappedColumn, shape: &'a Shape) -> Option<&'
     (*name != source.name || column.is_set_aside()).then_some(name)
 }
 
-/// Returns true if the table shows the rename of a column, and all renames that pass names on to or
-/// from it.
+/// Returns true if the source's rename of `column` has already been made in the target table.
+/// Renames that form a chain or a swap with it, such as `a` to `b` and `b` to `c`, must have been
+/// made too.
 fn is_renamed_already(
     engine: Engine,
     column: &MappedColumn,

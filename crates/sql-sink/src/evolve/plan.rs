@@ -10,10 +10,11 @@ use crate::settings::{Evolution, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
 use crate::types::{ColumnType, Engine, SqlType};
 
-/// The inputs of one decision. The mapping's columns must have been located in `table`.
+/// The inputs for choosing the next statement of a schema change. `Mapping::locate` must have been
+/// called with `table` first.
 pub(crate) struct Planner<'a> {
     pub(crate) settings: &'a Settings,
-    /// The clause for new text columns.
+    /// The collation clause for new text columns.
     pub(crate) collation: &'a str,
     pub(crate) shape: &'a Shape,
     pub(crate) identity: &'a Identity,
@@ -23,8 +24,9 @@ pub(crate) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the next step, or `None` if the table is ready. Changes that need no statement, such
-    /// as those that somebody has made already, go straight into the mapping.
+    /// Returns the next statement to run, or `None` if the table needs no more changes. Changes
+    /// that need no statement, such as those that somebody has made already, are recorded directly
+    /// in `mapping`.
     pub(crate) fn next_step(&self, mapping: &mut Mapping) -> Result<Option<Step>> {
         if let Some(step) = self.match_columns(mapping) {
             return Ok(Some(step));
@@ -53,7 +55,8 @@ impl Planner<'_> {
             .or_else(|| self.add_key(mapping)))
     }
 
-    /// Returns the drop of a column that had left the records before the source could prove its drop.
+    /// Returns the statement that drops a column which disappeared from the records earlier, and
+    /// which the source connector has only now confirmed as dropped.
     pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
         for source in sources.filter(|source| source.state == ColumnState::Withheld) {
@@ -97,8 +100,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Gives each new id the target column of its name, where that holds no other source column,
-    /// and updates the state of each column.
+    /// Assigns each new source column to the target column of the same name, unless that holds a
+    /// different source column, and updates each column's state. Returns an `Inspect` step if a
+    /// target column must first be checked for existing values.
     pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
         let Identity { dropped, excluded, is_trail, .. } = self.identity;
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
@@ -158,7 +162,8 @@ impl Planner<'_> {
         step
     }
 
-    /// Drops a primary key that is the source's previous key.
+    /// Returns the step that drops the target's primary key, if the source's key has changed and
+    /// the target still has the previous one.
     fn drop_key(&self, mapping: &Mapping) -> Option<Step> {
         let (_, primary) = self.table.primary_key.as_ref()?;
         let is_key_column = |name: &String| {
@@ -183,7 +188,8 @@ impl Planner<'_> {
         Some(Step::Drop { name: column.name.clone() })
     }
 
-    /// Renames a column, or sets aside the column that has its new name or that of a new column.
+    /// Returns the next column rename. If a renamed or new column needs a name that is taken, the
+    /// column with that name is first renamed to a placeholder name.
     fn rename(&self, mapping: &Mapping) -> Result<Option<Step>> {
         let mut taken = Vec::new();
         for (index, column) in mapping.columns.iter().enumerate() {
@@ -245,9 +251,10 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns true if a column keeps a type that holds more than the shape's. Only the `ddl` record
-    /// that leaves the column's present type narrows it. An older description that is read again must
-    /// not, because no snapshot would restore the values. `applied` is the type in the mapping.
+    /// Returns true if a target column must keep its type although the shape asks for a narrower
+    /// one. A column is narrowed only by the `ddl` record that changes it from its present type. An
+    /// older table description that is read again must not narrow it, because no snapshot would
+    /// restore the values. `applied` is the type stored in the mapping.
     fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
@@ -309,8 +316,9 @@ impl Planner<'_> {
         None
     }
 
-    /// Keeps values right without renaming or dropping anything: a renamed column's values are
-    /// copied to its new name, and a reused name loses its old values. Other changes stop the task.
+    /// Returns the next step when `schema.evolution` forbids renames and drops. A renamed column's
+    /// values are copied to a column with the new name, and a column whose name the source has
+    /// reused is set to NULL. If that is not possible, the error stops the task.
     fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()

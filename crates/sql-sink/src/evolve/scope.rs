@@ -8,7 +8,8 @@ use crate::record::{Bound, Level, Membership, SOURCE_PARTITION};
 use crate::sql::{Column, Table, ValueList, literal, typed_literal};
 use crate::types::{Engine, SqlType, Unfit, fit};
 
-/// The copy of a partitioned table, and the partitions that have rows in it.
+/// Builds SQL conditions that select one source partition's rows in a target table that holds all
+/// partitions of a partitioned table.
 pub(crate) struct Scopes<'a> {
     pub(crate) engine: Engine,
     pub(crate) connector: &'a str,
@@ -18,8 +19,8 @@ pub(crate) struct Scopes<'a> {
 }
 
 impl Scopes<'_> {
-    /// Returns the condition for a partition's rows, on the table aliased `t`. Returns `None` if
-    /// they cannot be told from the others.
+    /// Returns the SQL condition that selects a partition's rows in the table aliased `t`, or
+    /// `None` if they cannot be distinguished from the rows of other partitions.
     ///
     /// The source can report that a partition was dropped after the first rows of the partition
     /// that has taken its bounds. Those rows are left out.
@@ -121,8 +122,8 @@ impl Scopes<'_> {
         }
     }
 
-    /// Returns the condition that a row's key is at least `limits`, or without `is_lower` that it
-    /// is below them. Keys are compared column by column.
+    /// Returns the SQL condition that a row's partition key is at least `limits` if `is_lower` is
+    /// true, and below `limits` otherwise. Keys are compared column by column.
     fn compared(&self, columns: &[&Column], limits: &[Limit], is_lower: bool) -> Option<String> {
         let constant = |holds: bool| Some(if holds { "TRUE" } else { "FALSE" }.to_owned());
         let ([column, columns @ ..], [limit, limits @ ..]) = (columns, limits) else {
@@ -149,7 +150,8 @@ impl Scopes<'_> {
         format!("t.{}", self.engine.quoted(&column.name))
     }
 
-    /// Returns the column in a form that no collation makes equal to another value.
+    /// Returns an SQL expression for the column that compares exactly, even if its collation treats
+    /// different strings as equal.
     fn exact(&self, column: &Column) -> String {
         match (self.engine, column.kind) {
             (Engine::MySql, SqlType::Text(_)) => {
@@ -170,8 +172,8 @@ impl Scopes<'_> {
     }
 }
 
-/// Returns true if two partitions of one table certainly share no row. It only spares the target
-/// conditions, so it may miss a case.
+/// Returns true if two partitions of one table certainly share no row. The result is only used to
+/// shorten SQL conditions, so a false negative is harmless.
 fn are_disjoint(a: &Level, b: &Level) -> bool {
     // Dates and times of one column have one format, in which their text sorts like their values.
     let is_at_most = |end: &[Limit], start: &[Limit]| match (end, start) {

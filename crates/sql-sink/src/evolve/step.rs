@@ -30,7 +30,8 @@ pub(crate) enum Step {
     },
     /// Adds or widens columns with this statement.
     Extend(String),
-    /// Copies a column's values, in a table whose names must stay.
+    /// Copies one column's values to another. It replaces a rename when the sink may not rename
+    /// columns.
     Copy {
         from: String,
         to: String,
@@ -39,7 +40,8 @@ pub(crate) enum Step {
     Clear {
         name: String,
     },
-    /// Looks for values in a column that is about to hold the source column `id`.
+    /// Checks whether a target column already contains values, before it is assigned to the source
+    /// column `id`.
     Inspect {
         name: String,
         id: String,
@@ -113,8 +115,9 @@ impl Step {
         }
     }
 
-    /// Returns the statements that make a rejected type change without keeping the column's values.
-    /// Returns `None` for any other step, and if the column needs a value in every row.
+    /// Returns statements that change a column's type and discard its values, for use after the
+    /// target has rejected the conversion. Returns `None` if the step is not `Retype`, or if the
+    /// column cannot safely be set to NULL.
     pub(crate) fn without_values(&self, planner: &Planner<'_>) -> Option<Vec<String>> {
         let Self::Retype { name, declared } = self else { return None };
         let (engine, table) = (planner.settings.engine(), planner.table);

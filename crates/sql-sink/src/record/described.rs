@@ -16,7 +16,8 @@ use crate::types::{ColumnType, Engine, Origin, SqlType};
 /// The key field of an Oracle table that has no key.
 const ROW_ID: &str = "ROWID";
 
-/// The facts of a record that its table's description lacks.
+/// The settings and record metadata that are needed, in addition to a table description, to build a
+/// `Shape`.
 #[derive(Clone)]
 pub(super) struct Described<'a> {
     pub(super) settings: &'a Settings,
@@ -41,7 +42,7 @@ impl Described<'_> {
         Shape::new(self.settings, self.topic, self.fields(description)?)
     }
 
-    /// Returns the shape to which a `ddl` record leads.
+    /// Returns the table's shape after the schema change in a `ddl` record.
     pub(super) fn changed_shape(&self, change: &SchemaChange) -> Result<Arc<Shape>> {
         self.check_field_lists(change)?;
         let mut fields = self.of_table(&change.table).fields(&change.description())?;
@@ -62,7 +63,8 @@ impl Described<'_> {
         Shape::new(self.settings, self.topic, fields)
     }
 
-    /// Rejects a rename that would move a column into or out of the sink's field lists.
+    /// Rejects a column rename if `field.include.list` or `field.exclude.list` selects only one of
+    /// the old and new names.
     fn check_field_lists(&self, change: &SchemaChange) -> Result<()> {
         for action in &change.actions {
             let SchemaAction::ColumnRenamed { from, to, .. } = action else { continue };
@@ -81,7 +83,8 @@ impl Described<'_> {
         Ok(())
     }
 
-    /// Returns these facts for another table of the same source, given by its qualified name.
+    /// Returns a clone of `self` that refers to another table of the same source, given by its
+    /// qualified name.
     fn of_table(&self, qualified: &str) -> Self {
         Self { source: self.source.with_table(qualified), ..self.clone() }
     }
@@ -116,7 +119,9 @@ impl Described<'_> {
         Ok(fields)
     }
 
-    /// Returns the shape under which a partition's rows are written to its partitioned table.
+    /// Returns the shape with which a partition's rows are written to the target table of its
+    /// outermost partitioned table. Returns `None` unless the table is a partition with ids and the
+    /// topic is a trail.
     fn root(&self, description: &TableDescription, fields: &Fields) -> Result<Option<Arc<Shape>>> {
         let parents = &description.identity.parents;
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {

@@ -10,10 +10,12 @@ use sha2::{Digest as _, Sha256};
 use super::{Shape, TableName};
 use crate::types::SqlType;
 
-/// The column that names a row's partition, in a table whose other columns cannot show it.
+/// The name of the extra target column that stores each row's source partition. It is added if the
+/// other columns cannot identify the partition.
 pub(crate) const SOURCE_PARTITION: &str = "__source_partition";
 
-/// The facts by which the sink follows a source table through schema changes.
+/// The ids and related metadata with which the sink recognizes a source table and its columns
+/// across renames and other schema changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identity {
     /// The table's id, as [`Self::scoped`] returns it.
@@ -26,25 +28,29 @@ pub(crate) struct Identity {
     pub(crate) generation: String,
     /// Whether the topic is a trail, in which `ddl` records precede the rows that they affect.
     pub(crate) is_trail: bool,
-    /// The ids of the columns that the source has proved dropped.
+    /// The ids of the columns that the source connector has confirmed as dropped.
     pub(crate) dropped: Vec<String>,
-    /// The ids of the columns that a rule of the source excludes. A description can still list them.
+    /// The ids of the columns that the source connector is configured to exclude. A table
+    /// description can still list them.
     pub(crate) excluded: Vec<String>,
     pub(crate) is_dropped: bool,
     /// The id of the table that had this table's name, if a `ddl` record says so.
     pub(crate) replaces: Option<String>,
-    /// The table as it was before a `ddl` record. A sink that has not met the table's ids yet
-    /// matches them to its copy by these names.
+    /// The table's shape before the change, in a `ddl` record. If the sink has not seen the table's
+    /// ids yet, it uses the names in this shape to find the existing target table and columns.
     pub(crate) before: Option<Arc<Shape>>,
-    /// Set in the `ddl` record of a partition whose rows arrive under the name of its partitioned
-    /// table. It has the parents that the partition has left, if any.
+    /// The partitioned tables that a partition has left, which may be none. Set only in the `ddl`
+    /// record of a partition whose rows arrive under the name of its partitioned table.
     pub(crate) former_parents: Option<Vec<Parent>>,
-    /// Whether a `ddl` record renames a partitioned table above this one. In any other record of a
-    /// partition, the names of those tables can be older or newer than the record.
+    /// Whether this is a `ddl` record that renames a partitioned table containing this partition.
+    /// In a partition's other records, the names of its partitioned tables can be older or newer
+    /// than the record.
     pub(crate) renames_parent: bool,
-    /// For a partition, the same columns under the name and id of the partitioned table.
+    /// For a partition, a shape with the same columns but with the name and id of the outermost
+    /// partitioned table.
     pub(crate) root: Option<Arc<Shape>>,
-    /// In such a root shape, the partition that the records come from.
+    /// The partition that the records come from. Set only in a shape that is stored in another
+    /// identity's `root`.
     pub(crate) partition: Option<Partition>,
 }
 
@@ -110,13 +116,14 @@ impl Identity {
     }
 }
 
-/// A source partition whose rows are stored in the copy of its partitioned table.
+/// A partition of a source table whose rows are written to the target table of its partitioned
+/// table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) id: String,
     /// The id of the outermost partitioned table.
     pub(crate) root: String,
-    /// The name that a copy of the partition alone would have. Warnings use it.
+    /// The name that the partition would have as a separate target table. Warnings use this name.
     pub(crate) name: TableName,
     /// The partition's full name in the source.
     pub(crate) source: Option<String>,
@@ -148,7 +155,8 @@ pub(crate) enum Membership {
     Column,
 }
 
-/// The rows of one partitioned table that belong to one of its partitions.
+/// A partition's bounds within one of the partitioned tables that contain it. Nested partitioning
+/// has several levels.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Level {
     /// The id of the partitioned table.
@@ -174,7 +182,8 @@ pub(crate) enum Bound {
 }
 
 impl Level {
-    /// Reads a partition's bounds. `column` returns the id and type of a delivered column.
+    /// Reads a partition's bounds within `parent`. `column` looks up a column by name, and returns
+    /// its id and type if the records contain it.
     pub(crate) fn of(parent: &Parent, column: impl Fn(&str) -> Option<(String, SqlType)>) -> Self {
         let names = parent.bounds.as_ref().map_or(&[][..], Bounds::columns);
         let found: Option<Vec<_>> = names.iter().map(|name| column(name)).collect();

@@ -58,7 +58,8 @@ pub(crate) struct Shape {
     /// Whether the shape has all of the source table's columns, so that the target table may be
     /// created from it. A tombstone has only the key.
     pub(crate) is_complete: bool,
-    /// Whether the types are those of the source's columns. Otherwise text can stand for any type.
+    /// Whether the column types come from a description of the source table. If not, a text field
+    /// may hold a value of any type.
     pub(crate) is_described: bool,
     pub(crate) identity: Option<Identity>,
     pub(super) source_names: SourceNames,
@@ -160,7 +161,8 @@ impl Shape {
         Arc::new(copy)
     }
 
-    /// Returns the table without columns and ids. Such a shape never creates or alters a table.
+    /// Returns a shape for the same table without columns and ids. Such a shape never creates or
+    /// alters a table.
     pub(crate) fn bare(&self) -> Arc<Self> {
         self.modified(|bare| {
             (bare.columns, bare.key, bare.record_key) = Default::default();
@@ -219,7 +221,8 @@ impl Shape {
             || own.iter().any(|a| others.iter().any(|b| is_same(a, b)))
     }
 
-    /// Returns this shape, the one before its change, and their partitioned tables.
+    /// Returns this shape, the table's shape before a `ddl` record, and the shapes of their
+    /// partitioned tables.
     fn relatives(&self) -> Vec<&Self> {
         let near =
             self.identity.iter().flat_map(|identity| identity.before.iter().chain(&identity.root));

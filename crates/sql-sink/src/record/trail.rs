@@ -40,7 +40,7 @@ pub(super) fn payload(value: &[u8]) -> &[u8] {
     wrapped.map_or(value, |payload| payload.get().as_bytes())
 }
 
-/// The facts of a record that determine its shape.
+/// The properties of a record that determine its shape (column layout).
 #[derive(PartialEq, Eq, Hash)]
 struct ShapeKey {
     topic: Arc<str>,

@@ -62,7 +62,8 @@ pub(crate) trait Dialect {
     /// Returns the statements that give a table another name, which may be in another schema.
     fn renaming(self, from: &TableName, to: &TableName) -> Vec<String>;
 
-    /// Returns the statements of a step. `keys` is set while the table's snapshot is running.
+    /// Returns the SQL statements for a group of row changes. `keys` is set while the table's
+    /// snapshot is running.
     fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>>;
 
     /// Returns the statements that remove all rows of the tables, or those that satisfy a table's

@@ -104,7 +104,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     statements
 }
 
-/// Returns the statement that keeps a partition's list of values up to date.
+/// Returns the statement that records which partition key values belong to the source partition of
+/// these rows. See `ValueList`.
 fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
     let list = step.binding.list.as_ref()?;
     let columns = list.indexes(step)?;

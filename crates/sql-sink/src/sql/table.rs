@@ -22,7 +22,8 @@ const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs
 /// The beginning of the comment that identifies a table which the sink has created in MySQL.
 pub(crate) const MARKER: &str = "highwater:";
 
-/// A value that stays with a target table through renames, and differs for a table that replaces it.
+/// A value that identifies a target table. It stays the same when the table is renamed, and differs
+/// for a new table with the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Marker {
     /// In PostgreSQL, the OID of `highwater_tables`. It shows when a restore has changed all OIDs.
@@ -131,7 +132,8 @@ pub(crate) struct Binding {
     limits: Vec<Option<Limit>>,
     /// Whether a unique index covers exactly the key.
     pub(crate) has_unique_key: bool,
-    /// The list that each write must update, if the rows come from a partition that has one.
+    /// The stored list of partition key values that each write must update, if the rows come from a
+    /// source partition that is tracked by such a list.
     pub(crate) list: Option<ValueList>,
 }
 

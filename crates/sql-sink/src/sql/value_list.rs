@@ -7,7 +7,8 @@ use super::{SNAPSHOT_KEYS, Step};
 use crate::record::{Membership, Partition};
 use crate::types::Engine;
 
-/// One partition's entries in the list of its partitioned table.
+/// The partition key values that belong to one source partition. The sink stores their hashes in
+/// the target if the target cannot evaluate the partition's bounds.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueList {
     list_id: i64,
@@ -45,7 +46,8 @@ impl ValueList {
         )
     }
 
-    /// Returns the indexes of the listed columns, if the rows of a step have them all.
+    /// Returns the indexes of the partition key's columns, or `None` if the rows of `step` lack one
+    /// of them.
     pub(super) fn indexes(&self, step: &Step<'_>) -> Option<Vec<usize>> {
         let columns = &step.binding.shape.columns;
         let index = |id: &String| {
@@ -54,7 +56,8 @@ impl ValueList {
         self.columns.iter().map(index).collect()
     }
 
-    /// Returns the text before and after the FROM clause of the statement that lists `values`.
+    /// Returns the statement that adds `values` to the list, in two parts. The caller puts the
+    /// table expression of the FROM clause between them.
     pub(super) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
         let Self { list_id, partition_id, .. } = self;
         let hash = row_hash(engine, values);
@@ -75,7 +78,7 @@ impl ValueList {
         ]
     }
 
-    /// Returns the condition that an entry, aliased `k`, lists `values`.
+    /// Returns the SQL condition that the list entry aliased `k` is the entry for `values`.
     pub(super) fn joined(&self, engine: Engine, values: &[String]) -> String {
         format!("k.table_id = {} AND k.key_hash = {}", self.list_id, row_hash(engine, values))
     }

@@ -38,12 +38,13 @@ enum Snapshot {
     Running,
 }
 
-/// An event that changes the state of a table's copy.
+/// An event that affects whether a target table is known to match its source table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
-    /// The sink has written the table, and its settings register no source table for it.
+    /// The sink has written the table, with settings under which it does not record the table's
+    /// source table.
     Written,
-    /// The table was written before, and does not exist.
+    /// The sink wrote the table earlier, but the table no longer exists.
     Missing,
     Created,
     SnapshotBegin {
@@ -58,7 +59,7 @@ pub(crate) enum CopyEvent {
     Filled,
 }
 
-/// The name under which a copy's state is stored, and its source table.
+/// The target table name under which a `CopyState` is stored, and the name of the source table.
 pub(crate) struct CopyName {
     pub(crate) table: TableName,
     pub(crate) source: Option<String>,
@@ -71,7 +72,8 @@ impl From<&Partition> for CopyName {
 }
 
 impl Shape {
-    /// Returns the name of the copy's state. Each partition in a table has its own.
+    /// Returns the name under which the table's `CopyState` is stored. Source partitions that share
+    /// a target table each have their own state.
     pub(crate) fn copy_name(&self) -> CopyName {
         let source = self.source.as_ref().map(|(_, table)| table.clone());
         self.partition()
@@ -184,7 +186,8 @@ impl Target {
         self.replace_state(&name.table.to_string(), &old, &CopyState { source, ..new }).await
     }
 
-    /// Moves a copy's state to its new name, or without one deletes the state.
+    /// Moves a table's stored `CopyState` from the name `from` to the name `to`. Deletes the state
+    /// if `to` is `None`.
     pub(crate) async fn move_state(
         &mut self,
         from: &TableName,
@@ -217,7 +220,7 @@ impl Target {
         self.store_row(&name, &json).await
     }
 
-    /// Inserts or replaces one of the rows that hold JSON. `name` is an SQL literal.
+    /// Inserts or replaces a row of `highwater_tables` that holds JSON. `name` is an SQL literal.
     pub(super) async fn store_row(&mut self, name: &str, json: &str) -> Result<()> {
         let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
         let json = literal(json);

@@ -16,13 +16,15 @@ use crate::types::Engine;
 /// The most bytes of JSON in one row. MySQL's `text` holds 65,535.
 const PART_BYTES: usize = 60_000;
 
-/// Returns the beginning of the names of a mapping's rows. The part's number follows.
+/// Returns the name prefix of the `highwater_tables` rows that store one `Mapping`. Its JSON is
+/// split into parts, and each row's name ends with a part number.
 fn prefix(id: &str) -> String {
     format!(".{}.", base16ct::lower::encode_string(&Sha256::digest(id)[..16]))
 }
 
 impl Target {
-    /// Reads the mapping of one source table, or without an id those of all tables.
+    /// Reads the stored `Mapping` of the source table `id`, or those of all tables if `id` is
+    /// `None`.
     pub(crate) async fn mappings(&mut self, id: Option<&str>) -> Result<Vec<Mapping>> {
         let (connector, start) = (literal(&self.connector), id.map_or(".".to_owned(), prefix));
         let sql = format!(
@@ -74,7 +76,8 @@ impl Target {
             .map(drop)
     }
 
-    /// Moves the sink's records of a table to its new name. `source` is its source table's new name.
+    /// Moves the sink's bookkeeping rows for a target table to the table's new name. `source` is
+    /// the new name of its source table.
     pub(crate) async fn move_records(
         &mut self,
         from: &TableName,
@@ -96,7 +99,7 @@ impl Target {
         self.move_state(from, Some(to), source).await
     }
 
-    /// Deletes the sink's records of a table, apart from its mapping.
+    /// Deletes the sink's bookkeeping rows for a target table, except for its `Mapping`.
     pub(crate) async fn forget_table(&mut self, table: &TableName) -> Result<()> {
         let [name, connector] = [&table.to_string(), &self.connector].map(|text| literal(text));
         self.execute(format!(
@@ -124,7 +127,8 @@ impl Target {
         Ok(name.map(|[schema, table]| TableName { schema: Some(schema), table }))
     }
 
-    /// Returns the indexes of the tables whose name belongs to a table with another marker.
+    /// Returns the indexes of the `tables` that were replaced: a table with that name exists, but
+    /// it has a different `Marker`.
     pub(crate) async fn replaced(
         &mut self,
         tables: &[(&TableName, &Marker)],

@@ -35,8 +35,8 @@ pub(crate) struct Target {
     /// A unique name for this connection. It is stored with each checkpoint, so that the next task
     /// for the partition can find and terminate the connection.
     owner: String,
-    /// True if the list of incomplete copies has changed since the writer last published it in the
-    /// status.
+    /// True if the list of target tables that differ from their source has changed since the writer
+    /// last published it in the status.
     pub(crate) has_new_defects: bool,
 }
 

@@ -36,7 +36,8 @@ pub(super) struct Applier {
     is_committed: bool,
     /// The stored mapping of each source table, by its id.
     pub(super) mappings: BTreeMap<String, Mapping>,
-    /// The id after which the next check for replaced tables begins.
+    /// The id of the last source table whose target table was checked for having been replaced. The
+    /// next check continues after it.
     pub(super) last_checked: String,
     /// The statements of the current schema change that PostgreSQL has not committed.
     pub(super) statements: Vec<String>,
@@ -244,7 +245,7 @@ impl Applier {
         }
     }
 
-    /// Removes all rows of source tables from their copies.
+    /// Removes the rows of the given source tables from their target tables.
     async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
         let mut scopes = Vec::new();
         for binding in tables {

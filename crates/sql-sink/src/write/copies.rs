@@ -20,8 +20,8 @@ use crate::target::CopyEvent;
 const CHECKED_AT_ONCE: usize = 100;
 
 impl Applier {
-    /// Returns a source table's mapping. It is read again, because another task may write the same
-    /// table.
+    /// Returns the `Mapping` of a source table. It is read from the target on each call, because
+    /// another task may write the same table.
     pub(super) async fn mapping(&mut self, id: &str) -> Result<Option<Mapping>> {
         let wanted = Some(id).filter(|_| !self.mappings.is_empty());
         let stored = self.target.mappings(wanted).await?;
@@ -29,14 +29,16 @@ impl Applier {
         Ok(self.mappings.get(id).cloned())
     }
 
-    /// Returns the other source table whose copy has this name, or had it until its drop.
+    /// Returns the mapping of a source table other than `own_id` whose target table is called
+    /// `name`. Tables that still exist are preferred to dropped ones.
     fn occupant(&self, name: &TableName, own_id: &str) -> Option<Mapping> {
         let is_there =
             |other: &&Mapping| other.table == *name && other.id != own_id && other.member.is_none();
         self.mappings.values().filter(is_there).min_by_key(|other| other.is_dropped).cloned()
     }
 
-    /// Matches a table's ids to an existing copy by the names that they had before a change.
+    /// Maps a source table's ids to an existing target table, using the table and column names from
+    /// before a schema change. Returns `stored` unchanged if there is no suitable table.
     pub(super) async fn adopt(
         &mut self,
         id: &str,
@@ -59,7 +61,8 @@ impl Applier {
         Ok(Some(mapping))
     }
 
-    /// Describes a mapping's table, and corrects the mapping if somebody has renamed or replaced it.
+    /// Reads the definition of a mapping's target table, and corrects the mapping if somebody has
+    /// renamed or replaced that table.
     pub(super) async fn find_copy(
         &mut self,
         subject: Subject<'_>,
@@ -93,7 +96,8 @@ impl Applier {
         Ok(None)
     }
 
-    /// Records that a copy was dropped, and another table created under its name.
+    /// Records that somebody dropped a mapping's target table and created another table with the
+    /// same name.
     async fn report_replacement(&mut self, mapping: &mut Mapping) -> Result<()> {
         (mapping.marker, mapping.is_created, mapping.columns) = (None, false, Vec::new());
         // A mapping without a generation has only taken over the table, and has written nothing.
@@ -104,8 +108,8 @@ impl Applier {
         self.store(mapping).await
     }
 
-    /// Looks for copies that somebody has replaced, which no write would reveal. Each call checks
-    /// the next group of tables.
+    /// Looks for target tables that somebody has dropped and created again, which no write would
+    /// reveal. Each call checks the next group of tables.
     pub(super) async fn check_copies(&mut self) -> Result<()> {
         if self.mappings.is_empty() {
             self.mapping("").await?;
@@ -159,7 +163,8 @@ impl Applier {
         self.store(mapping).await
     }
 
-    /// Renames a copy to the name of the record's shape.
+    /// Renames a mapping's target table to the table name in the record's shape, and returns the
+    /// updated mapping.
     pub(super) async fn move_copy(
         &mut self,
         subject: Subject<'_>,
@@ -207,7 +212,9 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns true if a new table takes the name of one that may still exist under another.
+    /// Returns true if the record's table is new and needs the target name of another source table,
+    /// which may still exist under a different name. The other table's target table must then be
+    /// renamed first.
     pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
         let occupant = self.occupant(&shape.table, &identity.table_id);
         // A new partitioned table first shows in a partition's record, which cannot say what it replaces.
@@ -221,8 +228,9 @@ impl Applier {
             && occupant.is_some_and(is_alive)
     }
 
-    /// Returns true if a partition's record calls its partitioned table by the name of another live
-    /// table. The source reports the rename of a partitioned table later than the rows that follow it.
+    /// Returns true if a partition's record gives its partitioned table a name that still belongs
+    /// to another existing table. This happens because the source reports the rename of a
+    /// partitioned table later than the rows written after the rename.
     pub(super) fn gives_root_a_taken_name(
         &self,
         Subject { shape, identity, action, .. }: Subject<'_>,
@@ -234,8 +242,8 @@ impl Applier {
             && self.occupant(&shape.table, &identity.table_id).is_some_and(has_name)
     }
 
-    /// Frees the record's table name by renaming the copy that has it. If the table of that name is
-    /// not a copy, it is left alone and returned.
+    /// Frees the record's table name by renaming the target table that has it to a placeholder
+    /// name. If that table is not the copy of another source table, it is left alone and returned.
     async fn vacate(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -285,9 +293,9 @@ impl Applier {
         )
     }
 
-    /// Creates the mapping for a table under the record's name. Returns `None` if another source
-    /// table is written to that name too. `previous` is the table's mapping under an earlier name,
-    /// whose target table stays as it is.
+    /// Creates a mapping from the record's source table to the target table name in its shape.
+    /// Returns `None` if another source table is also written to that name. `previous` is the
+    /// source table's mapping under an earlier name, whose target table is left unchanged.
     pub(super) async fn claim_name(
         &mut self,
         subject: Subject<'_>,
@@ -345,8 +353,9 @@ impl Applier {
         self.store(&mapping).await
     }
 
-    /// Drops a copy that holds nothing but the source's rows, and empties any other. A sink that
-    /// keeps deleted rows leaves it as it is. Returns true if the copy had rows.
+    /// Drops a mapping's target table if it holds nothing but the source's data, and otherwise
+    /// empties it. A sink that keeps deleted rows leaves the table unchanged. Returns true if rows
+    /// were removed.
     pub(super) async fn discard_copy(
         &mut self,
         subject: Subject<'_>,

@@ -22,30 +22,31 @@ const MAX_STEPS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Earlier records may not be written yet, so no table may change.
+    /// Only finds out whether a schema change is needed. Earlier records may not be written yet, so
+    /// no table may be changed.
     Probe,
     Change,
 }
 
 /// The table that a record is written to.
 pub(super) enum Placement {
-    /// The table must change first.
+    /// The target table needs a schema change before the record can be written.
     Due,
     /// The record has no effect, because its table is gone.
     Nowhere,
     /// The table and its columns are found by the record's names, without ids.
     ByName(Arc<Shape>),
     Mapped {
-        /// The record's shape, or for a partition that of its partitioned table.
+        /// The record's shape. For a partition's record, the shape of its partitioned table.
         wanted: Arc<Shape>,
-        /// The same shape with the target's names.
+        /// `wanted` with the names that the table and its columns actually have in the target.
         placed: Arc<Shape>,
         /// The mapping to store once the table exists.
         mapping: Box<Mapping>,
     },
 }
 
-/// The record that is being placed, with the ids of its table.
+/// The record whose target table is being determined, with the ids of its source table.
 #[derive(Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) shape: &'a Arc<Shape>,
@@ -55,8 +56,9 @@ pub(super) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// Returns true for a mark or a gap in a trail. It can name an outdated description, as the
-    /// empty snapshot of a renamed table does, so it never shows what the table should become.
+    /// Returns true for a trail record that signals the beginning or end of a snapshot, or a gap.
+    /// Such a record never determines the target table's definition, because it can refer to an
+    /// outdated table description, as the empty snapshot of a renamed table does.
     pub(super) const fn is_mark(&self) -> bool {
         self.identity.is_trail
             && matches!(self.action, Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap)
@@ -81,7 +83,8 @@ impl Applier {
             .map(drop)
     }
 
-    /// Returns true if the sink moves, drops and merges tables for this record.
+    /// Returns true if the sink renames and drops target tables, and merges partitions, for this
+    /// record. That requires `schema.evolution=follow` and a trail.
     pub(super) fn follows_tables(&self, identity: &Identity) -> bool {
         self.settings.evolution == Evolution::Follow && identity.is_trail
     }
@@ -108,7 +111,8 @@ impl Applier {
         self.place_table(subject).await
     }
 
-    /// Places a record in the copy of the table that its shape names.
+    /// Determines the target table for a record from its shape, without the special handling of
+    /// partitions.
     pub(super) async fn place_table(&mut self, subject: Subject<'_>) -> Result<Placement> {
         let Subject { shape, identity, mode, .. } = subject;
         let mut stored = self.mapping(&identity.table_id).await?;
@@ -255,8 +259,9 @@ impl Applier {
         Ok(())
     }
 
-    /// Makes a change of a type or a key that the old values prevent. The source reads the table
-    /// again after such a change, and until then the copy is reported as incomplete.
+    /// Retries a type or key change that the existing values prevented, after discarding the
+    /// column's values or all rows. The source reads the table again after such a change, and until
+    /// then the target table is reported as incomplete.
     async fn recover(
         &mut self,
         planner: &Planner<'_>,
@@ -326,8 +331,8 @@ impl Applier {
         not_defined(error, &all.join("; "))
     }
 
-    /// Stores a mapping if it has changed. If its `unfilled` list has grown or become empty, the
-    /// copy's warning is raised or cleared.
+    /// Stores a mapping if it has changed. The warning that the target table lacks values is raised
+    /// if `unfilled` has grown, and cleared if `unfilled` has become empty.
     pub(super) async fn store(&mut self, mapping: &Mapping) -> Result<()> {
         let old = self.mappings.get(&mapping.id);
         if old == Some(mapping) {
@@ -351,8 +356,9 @@ impl Applier {
     }
 }
 
-/// Returns the placement in a table that needs no further step. With `is_passive`, the record's
-/// description may be outdated, so the mapping does not record it as applied.
+/// Returns the `Placement` for a record whose target table needs no further change. If `is_passive`
+/// is true, the record's table description may be outdated, so the mapping does not record it as
+/// applied.
 fn mapped(
     Subject { shape, identity, action, .. }: Subject<'_>,
     mut mapping: Mapping,

@@ -14,8 +14,8 @@ use crate::sql::{Binding, SnapshotKeys, Table, ValueList};
 use crate::target::{CopyEvent, CopyName};
 
 impl Applier {
-    /// Places a record of a table that is or was a partition. Returns `None` if the record belongs
-    /// in a copy of its own table.
+    /// Determines the target table for a record of a table that is or was a partition. Returns
+    /// `None` if that source table has a separate target table.
     pub(super) async fn place_partition(
         &mut self,
         subject: Subject<'_>,
@@ -88,8 +88,9 @@ impl Applier {
         self.join(subject, root, partition, lacks_rows).await.map(Some)
     }
 
-    /// Returns true if the partitions of this table were copied one by one before the sink merged
-    /// partitions. They keep their tables, and new partitions get theirs.
+    /// Returns true if this partition is written to a separate target table, because the sink
+    /// already wrote the table's partitions separately before it began to merge partitions. New
+    /// partitions of such a table also get separate tables.
     async fn keeps_own_table(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -136,7 +137,8 @@ impl Applier {
                 || self.target.copy_state(&shape.table).await?.is_written))
     }
 
-    /// Places a partition's record in the copy of its partitioned table, and lists the partition.
+    /// Directs a partition's record to the target table of its partitioned table, and records that
+    /// the partition has rows there.
     async fn join(
         &mut self,
         subject: Subject<'_>,
@@ -188,7 +190,8 @@ impl Applier {
         self.place_table(Subject { shape: root, identity, ..subject }).await
     }
 
-    /// Removes a partition and its rows from its partitioned table's copy. Returns true if it had rows.
+    /// Removes a partition and its rows from the target table of its partitioned table. Returns
+    /// false only if the partition is known to have had no rows there.
     async fn leave(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -281,8 +284,9 @@ impl Applier {
         })
     }
 
-    /// Returns the condition for the rows that a truncate or a snapshot concerns, or `None` for all
-    /// rows. If a partition's rows cannot be found, none are selected and the copy is reported.
+    /// Returns the SQL condition for the rows that a truncate or a snapshot affects, or `None` for
+    /// all rows. If a partition's rows cannot be identified, the condition selects none, and the
+    /// target table is reported as differing from its source.
     pub(super) async fn scope(&mut self, binding: &Binding) -> Result<Option<String>> {
         let Some(partition) = binding.shape.partition() else { return Ok(None) };
         let member =
@@ -296,8 +300,8 @@ impl Applier {
         Ok(scope.or_else(|| Some("FALSE".to_owned())))
     }
 
-    /// Records an event for a copy. A merged table has a state for each partition, because each
-    /// has its own snapshots.
+    /// Updates the stored `CopyState` of a mapping's target table for an event. A table that holds
+    /// several source partitions has a state for each, because each has its own snapshots.
     pub(super) async fn note_copy(&mut self, mapping: &Mapping, event: CopyEvent) -> Result<()> {
         let mut names: Vec<_> =
             self.members(&mapping.id).map(|member| CopyName::from(&member.partition)).collect();

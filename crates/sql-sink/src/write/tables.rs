@@ -20,7 +20,7 @@ use crate::types::Engine;
 /// without a schema can have any number of shapes.
 const MAX_BINDINGS: usize = 20_000;
 
-/// Caches the target's tables for one run.
+/// The target table definitions and column bindings that one writer has cached.
 #[derive(Default)]
 pub(super) struct Tables {
     described: HashMap<TableName, Arc<Table>>,
@@ -48,7 +48,7 @@ pub(super) enum Destination {
     Absent(Arc<Shape>),
     /// The record has no effect at all.
     Nowhere,
-    /// The table must change first.
+    /// The target table needs a schema change before the record can be written.
     Due,
 }
 
@@ -118,8 +118,8 @@ impl Applier {
         Ok(Destination::Table(binding))
     }
 
-    /// Checks that an existing table is not the source table of its records. Returns false if only a
-    /// record with a row can show that.
+    /// Checks that an existing target table is not the source table itself, and fails if it is.
+    /// Returns false if that cannot be decided until a record with a row arrives.
     pub(super) async fn may_write(&mut self, shape: &Shape, action: &Action) -> Result<bool> {
         let (target, name) = (&mut self.target, &shape.table);
         let Some(source) = shape.provenance.as_ref().filter(|_| self.settings.checks_source) else {
@@ -135,8 +135,9 @@ impl Applier {
         }
     }
 
-    /// Returns the table with a shape's name, after adding what it lacks. Returns `None` if it is
-    /// missing and the action does not create it.
+    /// Returns the target table for a shape, after creating it or adding and widening columns as
+    /// needed. Returns `None` if the table is missing and the action does not create it, or if
+    /// `may_write` returns false.
     async fn table_for(
         &mut self,
         shape: &Shape,
@@ -198,8 +199,8 @@ impl Applier {
         Ok(Some(table))
     }
 
-    /// Records that the sink creates the table. This comes first, because after a crash the table
-    /// would look like one that the user created.
+    /// Records that the sink is about to create the table. This precedes the creation, because
+    /// otherwise a crash would leave a table that looks as if the user had created it.
     async fn before_creation(
         &mut self,
         shape: &Shape,

@@ -153,8 +153,8 @@ impl Writer {
         end.map_or(0, |end| end + 1)
     }
 
-    /// Reads the list of incomplete copies from the target, and publishes it in the status. Another
-    /// task or an operator may have changed the list.
+    /// Reads the list of target tables that differ from their source, and publishes it in the
+    /// status. Another task or an operator may have changed the list in the target.
     async fn report_defects(&mut self) -> Result<()> {
         self.applier.target.has_new_defects = false;
         let defects = self.applier.target.defects().await?;
@@ -162,7 +162,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Looks for replaced tables, at most once in [`IDLE_CHECK`].
+    /// Looks for target tables that somebody has dropped and created again, at most once per
+    /// `IDLE_CHECK`.
     async fn check_copies(&mut self) -> Result<()> {
         if self.is_open || self.checked.is_some_and(|at| at.elapsed() < IDLE_CHECK) {
             return Ok(());
@@ -172,8 +173,8 @@ impl Writer {
         if self.applier.target.has_new_defects { self.report_defects().await } else { Ok(()) }
     }
 
-    /// Makes a batch ready to be written, and returns the entries that must wait for it because they
-    /// begin with a schema change.
+    /// Prepares a batch for writing. If an entry needs a schema change that must wait for earlier
+    /// entries, the batch is split, and the later part is returned.
     ///
     /// A change runs before its source transaction if no earlier record of that transaction concerns
     /// its table. Otherwise those records are written first, and in MySQL also committed.
