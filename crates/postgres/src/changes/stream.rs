@@ -55,14 +55,16 @@ pub(crate) struct Opening {
     pub(crate) running: Vec<u32>,
 }
 
-/// The progress of a barrier.
+/// The progress of a barrier: a request to catch up with pending signals, catalog changes and
+/// queued snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Barrier {
-    /// The signals topic is read once more, and a survey is requested.
+    /// The barrier was requested. Next, the task reads the signals topic once more and requests a
+    /// read of the catalog (a survey).
     Requested,
-    /// A survey whose [`Survey::barriers`] has reached this number is awaited.
+    /// The task waits for a read of the catalog whose `Survey::barriers` has reached this number.
     Surveying(u64),
-    /// The queued snapshots are awaited.
+    /// The task waits for the queued snapshots to finish.
     Reading,
     Passed,
 }

@@ -126,7 +126,7 @@ pub(crate) struct TypeParts {
     pub(crate) altered_by: Vec<u32>,
 }
 
-/// The rows of a partition that has none from before it was attached.
+/// The finding that a partition holds no rows from before it was attached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AttachedRows {
     None,
@@ -216,7 +216,7 @@ impl Inventory {
         self.lineage(table).skip(1).map(|it| it.name.clone()).collect()
     }
 
-    /// Returns the places of a partition within the tables above it, nearest first.
+    /// Returns a partition's parent and bounds at each level of its partition tree, nearest first.
     pub(crate) fn places(&self, table: &Table) -> Vec<Place> {
         let place = |(child, parent): (&Table, &Table)| {
             Place::new(parent.oid, &child.bounds_clause, parent.partition_key.clone())
@@ -323,7 +323,7 @@ impl Inventory {
         self.captured().filter(|table| self.output_of(table).is_some_and(|it| it.oid == table.oid))
     }
 
-    /// Returns true if the stream has values for this column.
+    /// Returns true if the replication stream carries values for this column.
     pub(crate) fn publishes(&self, table: &Table, column: &Attribute) -> bool {
         match table.published.as_ref().and_then(|it| it.columns.as_ref()) {
             Some(listed) => listed.iter().any(|(_, name)| *name == column.name),

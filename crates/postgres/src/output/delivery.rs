@@ -28,7 +28,8 @@ pub(crate) struct Stamp {
     time_us: i64,
     pub(crate) mark: SnapshotMark,
     pub(crate) xid: Option<u32>,
-    /// Whether the records belong to a first snapshot, whose descriptions begin at its own position.
+    /// Whether the records belong to a first snapshot. The table descriptions of such a snapshot
+    /// begin at `position` instead of just before it.
     pub(crate) is_exported: bool,
 }
 
@@ -80,7 +81,8 @@ impl Delivery {
         }
     }
 
-    /// Appends the changes of the table state. The last record's position covers them.
+    /// Appends records for the unwritten changes to the table state. The last record carries the
+    /// new position, so the changes count once its offset is stored.
     pub(crate) fn flush(&mut self, items: &mut Vec<SourceItem>) {
         if self.tracker.header().index != self.index {
             self.tracker.header_mut().index = self.index;
@@ -132,8 +134,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Writes a tombstone for a key that vanished from the table without a delete. The key comes
-    /// with its partition.
+    /// Writes a tombstone for a key that vanished from the table without a delete. `key` holds the
+    /// topic partition and the record key.
     pub(crate) fn tombstone(
         &mut self,
         table: &Table,
@@ -148,7 +150,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Writes the mark or the truncate record of a cleanup, if it has one.
+    /// Writes the snapshot marker or truncate record that tells consumers to remove a table's old
+    /// rows, if `cleanup` calls for one.
     pub(crate) fn clean_up(
         &mut self,
         table: &Table,

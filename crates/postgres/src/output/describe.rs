@@ -22,39 +22,44 @@ use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, 
 
 const HIDDEN_COLUMNS: &str = "hidden columns";
 
-/// A table as the stream or the catalog shows it.
+/// A table's name and columns as the stream or the catalog shows them, from which its description
+/// is built.
 #[derive(Debug)]
 pub(crate) struct Shape<'a> {
     pub(crate) oid: u32,
     pub(crate) name: &'a TableName,
     /// The columns and the identity. [`Delivery::resolve`] sets the table's id and hidden columns.
     pub(crate) observed: ObservedColumns,
-    /// The id of each observed column, with the columns whose values it may hold.
+    /// The id of each column in `observed`, with the ids of the other columns whose values it may
+    /// hold, such as the inputs of a generated column.
     pub(crate) origins: Vec<ColumnName>,
     pub(crate) facts: &'a TableFacts,
 }
 
-/// The description that applies to a [`Shape`].
+/// The table description that was found or created for a `Shape`.
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) resolved: Resolved,
-    /// The column rules for this description.
+    /// The column exclusions and masks that apply to this description.
     pub(crate) rules: ColumnRules,
     /// The reason to read the table again, if the change leaves consumers with wrong values.
     pub(crate) doubt: Option<String>,
 }
 
-/// The moment of the source that a table's newest description reflects.
+/// The point in the database's history that a table's newest description reflects: a streamed
+/// commit, or the transaction snapshot of a query.
 #[derive(Clone, Debug)]
 pub(crate) enum Moment {
     Commit(Commit),
     Query(Visibility),
 }
 
-/// The moments of the descriptions that are newer than the last catalog check.
+/// Remembers which tables were described after the last catalog check, so that an older read of the
+/// catalog cannot undo their changes.
 #[derive(Debug, Default)]
 pub(crate) struct Described {
-    /// The tables that changed since the last catalog check, and the roots of their partition trees.
+    /// The point in history that each such description reflects, by table OID. It is also recorded
+    /// for the root of the table's partition tree.
     moments: HashMap<u32, Moment>,
 }
 
@@ -70,7 +75,8 @@ impl Described {
         self.moments.get(&oid).is_some_and(|moment| !moment.is_in(query))
     }
 
-    /// Forgets the moments that a catalog check contains.
+    /// Forgets the descriptions whose changes are visible in `check`, the transaction snapshot of a
+    /// catalog check.
     pub(super) fn forget(&mut self, check: &Visibility) {
         self.moments.retain(|_, moment| !moment.is_in(check));
     }
@@ -100,7 +106,8 @@ impl Delivery {
         )
     }
 
-    /// Applies the column rules to a table, with the memory of what they hid before.
+    /// Applies the configured column exclusions and masks to a table. Uses the table's earlier
+    /// descriptions, so that a hidden column stays hidden after a rename.
     pub(super) fn follow(&self, shape: &mut Shape<'_>, at: At<'_>) -> Followed {
         let rules = &self.output.settings.options.columns;
         let Shape { oid, name, observed, origins, facts } = shape;
@@ -142,7 +149,8 @@ impl Delivery {
         Version { resolved, rules, doubt }
     }
 
-    /// Replaces the warnings about a table's columns that are hidden although no rule names them.
+    /// Replaces the warnings about a table's columns that are hidden although no configured
+    /// exclusion or mask names them.
     pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: &[String]) {
         match warnings.is_empty() {
             true => self.warnings.clear(HIDDEN_COLUMNS, oid),
@@ -150,8 +158,9 @@ impl Delivery {
         }
     }
 
-    /// Returns the version of a table that a snapshot reads, and appends the records of a new one.
-    /// `replaces` is true if the snapshot is about to replace all rows that consumers have.
+    /// Returns the version of a table that a snapshot reads. If the version is new, appends its
+    /// description and any `ddl` record to `items`. `replaces` is true if the snapshot is about to
+    /// replace all rows that consumers have.
     ///
     /// # Errors
     /// When the table cannot have its topic or its key.
@@ -275,13 +284,14 @@ fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[C
     }
 }
 
-/// Returns the cause of a second read after a column rule was removed.
+/// Returns the reason text for reading a table again because `column` is no longer excluded or
+/// masked.
 pub(super) fn revealed_cause(column: &str) -> String {
     format!("changed: column {column} is no longer hidden")
 }
 
-/// Recomputes the change of a table that joined or left a partition tree. All its column ids change
-/// with its root, although the columns stay.
+/// Recomputes the schema change of a table that joined or left a partition tree, matching columns
+/// by name. Column ids contain the root's OID, so they all change although the columns stay.
 fn pair_by_name_across_trees(resolved: &mut Resolved) {
     let (after, Some(before)) = (&resolved.description, &resolved.before) else { return };
     if before.identity.id != after.identity.id || root_of(before) == root_of(after) {
@@ -292,7 +302,8 @@ fn pair_by_name_across_trees(resolved: &mut Resolved) {
     resolved.change = SchemaChange::between(Some(&before), after);
 }
 
-/// Returns the cause if a change leaves consumers with values that the source does not have.
+/// Returns a reason to read the table again, if its schema change may leave consumers with values
+/// that the source does not have.
 fn doubt_about(resolved: &Resolved) -> Option<String> {
     let before = resolved.before.as_ref()?;
     let type_oid = |description: &TableDescription, id: &Option<String>| {
@@ -312,7 +323,8 @@ fn doubt_about(resolved: &Resolved) -> Option<String> {
     })
 }
 
-/// Returns the cause of a second read after a change that the catalog cannot explain.
+/// Returns the reason text for reading a table again because the catalog does not show whether
+/// `column` was renamed or replaced.
 pub(crate) fn unproven_cause(column: &str) -> String {
     format!("changed: the catalog does not prove whether column {column} was renamed or replaced")
 }

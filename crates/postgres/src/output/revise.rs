@@ -20,17 +20,19 @@ use crate::schema::table_schema::TableFacts;
 use crate::tracking::checked::{CheckedColumns, number_released};
 use crate::tracking::state::TableState;
 
-/// The order in which consumers receive the changes of one check.
+/// The order in which consumers receive the schema changes that one catalog check found.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Order {
-    /// A dropped table frees its name first.
+    /// A table was dropped. Drops come first, so that another table can take the name.
     Drop,
     Alteration,
-    /// A partition's bounds name the columns as they are after the alterations.
+    /// A partition left its parent. This comes last, so that its bounds use the column names from
+    /// after the alterations.
     Departure,
 }
 
-/// The new descriptions of one check, which are in the history but not yet in the log.
+/// The new table descriptions from one catalog check. They are in the in-memory schema history, but
+/// not yet in the log.
 #[derive(Debug)]
 pub(crate) struct Revision<'a> {
     inventory: &'a Inventory,
@@ -65,8 +67,9 @@ impl<'a> Revision<'a> {
 }
 
 impl Delivery {
-    /// Brings the descriptions that consumers have up to the inventory. Call this before the
-    /// comparison, which needs the doubts that it notes.
+    /// Updates the existing table descriptions to match the catalog as read in `revision`. Call
+    /// this before `Tracker::compare`, which needs the reasons to read tables again that this
+    /// records.
     pub(crate) fn revise(&mut self, revision: &mut Revision<'_>) {
         let (inventory, prefix) = (revision.inventory, self.tracker.header().id_prefix.clone());
         self.described.forget(&inventory.visibility);
@@ -108,8 +111,9 @@ impl Delivery {
         }
     }
 
-    /// Describes the tables that have no description yet, if consumers or column rules need one.
-    /// `is_read` reports whether a snapshot of a name follows, which then announces the table.
+    /// Describes the tables that have no description yet, if consumers or column exclusions and
+    /// masks need one. `is_read` returns true for a table whose snapshot follows; that snapshot
+    /// announces the table instead.
     pub(crate) fn introduce(
         &mut self,
         revision: &mut Revision<'_>,
@@ -136,8 +140,9 @@ impl Delivery {
         }
     }
 
-    /// Gives ids to the descriptions of release 0.2.0, and applies changed column rules to the stored
-    /// descriptions. The stream may be far behind the inventory, so their columns stay as they are.
+    /// Adds ids to the descriptions that Highwater 0.2.0 stored, and applies changed column
+    /// exclusions and masks to stored descriptions. Their columns are not updated from the catalog,
+    /// because the stream may be far behind it.
     pub(crate) fn refresh(&mut self, revision: &mut Revision<'_>) {
         let (inventory, position) = (revision.inventory, revision.position.clone());
         let has_rules = !self.output.settings.options.columns.is_empty();
@@ -195,8 +200,8 @@ impl Delivery {
         }
     }
 
-    /// Appends the records of a revision. They precede the state that the comparison produced, so
-    /// that a crash cannot lose them.
+    /// Appends the descriptions and `ddl` records of a revision. They precede the table state from
+    /// the same catalog check, so that a crash cannot lose them.
     ///
     /// # Errors
     /// When a record cannot be built.
@@ -210,7 +215,8 @@ impl Delivery {
             .try_for_each(|(oid, resolved)| self.announce(*oid, resolved, &revision.stamp, items))
     }
 
-    /// Tells a trail's consumers that a snapshot of a table replaces changes that they do not get.
+    /// Reports that some changes of a table were not delivered and that a snapshot replaces them.
+    /// Logs a warning and, on a trail, appends a gap record.
     ///
     /// # Errors
     /// When the record cannot be built.
@@ -235,7 +241,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Returns the newest description of the table that has a name, or else of the last that had it.
+    /// Returns the newest description of the table that is now called `name`, or else of the last
+    /// table that had this name.
     pub(crate) fn newest(&self, name: &TableName) -> Option<Arc<TableDescription>> {
         let (history, text) = (&self.output.shared.history, name.to_string());
         let mut outputs =
@@ -244,7 +251,8 @@ impl Delivery {
         own.filter(|own| own.table == text).or_else(|| history.newest(&text))
     }
 
-    /// Returns true if consumers keep the rows of a table's partitions under this description.
+    /// Returns true if `description` is of a partitioned root table into which consumers merge the
+    /// rows of its separately delivered partitions (`consumers.follow.ids`).
     pub(crate) fn describes_merged_root(&self, description: &TableDescription) -> bool {
         let oid = self.tracker.header().id_prefix.oid(description.identity.id.as_deref());
         let is_root = |state: &TableState| {
@@ -258,7 +266,8 @@ impl Delivery {
             && oid.and_then(|oid| self.tracker.table(oid)).is_some_and(is_root)
     }
 
-    /// Returns true if a table is the root under which consumers keep its partitions' rows.
+    /// Returns true if `table` is a partitioned root table into which consumers merge the rows of
+    /// its separately delivered partitions (`consumers.follow.ids`).
     fn is_merged_root(&self, inventory: &Inventory, table: &Table) -> bool {
         self.output.settings.follows_ids
             && table.is_captured
@@ -302,7 +311,8 @@ impl Delivery {
         !self.follow(&mut shape, (&revision.position, self.index)).hidden.is_empty()
     }
 
-    /// Returns true if another table had a description's name after it, but before the inventory.
+    /// Returns true if another table took the table name in `before`, and that table's description
+    /// is not newer than `inventory`.
     fn has_lent_name(&self, inventory: &Inventory, before: &TableDescription) -> bool {
         let prefix = &self.tracker.header().id_prefix;
         let holder = self.output.shared.history.newest(&before.table);
@@ -359,14 +369,14 @@ impl Delivery {
         }
     }
 
-    /// Returns true if consumers are told of removed tables and partitions. Where deletes are
-    /// skipped, they keep all rows.
+    /// Returns true if consumers are told of removed tables and partitions. They are not told if
+    /// the connector skips deletes, because they then keep all rows.
     fn reports_removals(&self) -> bool {
         !self.output.settings.skipped.delete
     }
 
-    /// Gives a dropped partition the columns that its root has now. Consumers that keep partitions
-    /// together would otherwise keep the columns of the partition's last change.
+    /// Describes a dropped partition with the current columns of its root. Consumers that merge all
+    /// partitions into one table would otherwise keep the columns of the partition's last change.
     fn restore_root_columns(
         &mut self,
         revision: &mut Revision<'_>,
@@ -415,8 +425,8 @@ impl Delivery {
         }
     }
 
-    /// Describes the parents of a table whose rows do not carry its name. Under its root, a
-    /// partition is described without columns.
+    /// Updates the parents in the description of a table whose rows are not delivered under its own
+    /// name. A partition that is delivered under its root's name is described without columns.
     fn describe_place(
         &mut self,
         revision: &mut Revision<'_>,
@@ -456,8 +466,9 @@ impl Delivery {
         self.keep(revision, oid, resolved);
     }
 
-    /// Describes the last place of each partition that left its root without ever being described.
-    /// Its `ddl` record is the difference to that description.
+    /// Adds a description with the former parents and bounds of each partition that left its root
+    /// before it was ever described. The `ddl` record for its removal is computed against that
+    /// description.
     fn describe_departing(&mut self, revision: &mut Revision<'_>) {
         if self.output.is_per_table() || !self.reports_removals() {
             return;
@@ -480,7 +491,8 @@ impl Delivery {
         departing.into_iter().for_each(|(oid, place)| self.add_place(revision, oid, place, false));
     }
 
-    /// Updates the names in the bounds of a partition that leaves, after its parents were altered.
+    /// Updates the parent names and key column names in the description of a detached or dropped
+    /// partition, because they may have been renamed.
     fn rename_bounds(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
         let mut place = before.clone();
         for parent in &mut place.identity.parents {

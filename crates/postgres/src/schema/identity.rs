@@ -11,7 +11,8 @@ use highwater_connector::{Parent, TableDescription};
 use super::partition::Place;
 use crate::name::TableName;
 
-/// Follows the id of a column that a change shows after the column was reported as dropped.
+/// The suffix added to a column's id if a streamed change still contains the column after it was
+/// reported as dropped.
 pub(crate) const RETURNED: char = '~';
 
 /// The prefix of table ids. It tells apart equal OIDs of different servers and databases.
@@ -52,7 +53,7 @@ pub(crate) fn column_id(root: u32, number: i16) -> String {
     format!("{root}.{number}")
 }
 
-/// Returns an id for a column whose number is unknown.
+/// Returns a temporary id for a column whose number (`attnum`) is unknown.
 pub(crate) fn unproven_id(root: u32, name: &str, at: At<'_>) -> String {
     format!("{root}.?{}", new_id(&[at.0, &at.1.to_string(), name]))
 }
@@ -63,7 +64,7 @@ pub(crate) fn number_in(root: u32, id: &str) -> Option<i16> {
     number.parse().ok().filter(|_| table.parse() == Ok(root))
 }
 
-/// Returns the OID of the table whose column numbers a description's ids have.
+/// Returns the OID of the root table, as recorded in the column ids of a description.
 pub(crate) fn root_of(description: &TableDescription) -> Option<u32> {
     description.columns.first()?.id.as_ref()?.split_once('.')?.0.parse().ok()
 }
@@ -78,8 +79,9 @@ fn is_hidden(description: &TableDescription, id: &str) -> bool {
     description.identity.hidden.iter().any(|column| column.id.as_deref() == Some(id))
 }
 
-/// Returns the ids that end with a new description: those of the `dropped` column numbers, and the
-/// temporary ids of the `previous` description. `columns` are the new description's.
+/// Returns the column ids that a new description reports as dropped: those of the `dropped` column
+/// numbers, and the temporary ids in the `previous` description. Ids still used in `columns`, the
+/// new description's columns, are left out.
 pub(crate) fn dropped_ids(
     root: u32,
     dropped: &[i16],

@@ -31,7 +31,7 @@ pub(crate) struct TableFacts {
     pub(crate) attributes: Vec<CatalogColumn>,
     /// The numbers of the dropped columns of its root.
     pub(crate) dropped: Vec<i16>,
-    /// Its places within the partitioned tables above it, nearest first.
+    /// The table's parent and partition bounds at each level of its partition tree, nearest first.
     pub(crate) places: Vec<Place>,
     pub(crate) lineage: Lineage,
 }
@@ -210,14 +210,16 @@ impl Table {
     }
 }
 
-/// Returns the inherited and related tables that have a rule for one of these columns.
+/// Returns the names of the inherited and related tables in `lineage` that have an exclusion or a
+/// mask for one of `columns`.
 pub(crate) fn restricting(rules: &ColumnRules, lineage: &Lineage, columns: &[&str]) -> Vec<String> {
     let names = lineage.inherited.values().chain(&lineage.related).map(TableName::plain);
     names.filter(|name| rules.restricts(name, columns.iter().copied())).collect()
 }
 
-/// Returns the key that `message.key.columns` chooses for the nearest of a table's `names`, unless it
-/// has a generated column that is not published. The checks report that.
+/// Returns the indexes of the key columns that `message.key.columns` sets for the first matching
+/// name in `names`. Returns `None` if there is no match, or if the key has an unpublished generated
+/// column, which is reported separately.
 fn chosen_key(
     rules: &ColumnRules,
     names: &[String],

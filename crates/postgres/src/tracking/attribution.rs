@@ -27,7 +27,7 @@ pub(crate) struct SentRows<'a> {
     pub(crate) oid: u32,
     /// The table's own name.
     pub(crate) name: &'a TableName,
-    /// Its places within the partitioned tables above it.
+    /// The table's parent and partition bounds at each level of its partition tree.
     pub(crate) places: &'a [Place],
     /// The table whose name the rows carry: this one, or a partitioned table above it.
     pub(crate) output_oid: u32,
@@ -199,8 +199,8 @@ impl Tracker {
         parents.filter(fits).map(|parent| &parent.name).next()
     }
 
-    /// Notes that the stream sent rows of a table. Returns true if the stored state has another
-    /// name for them.
+    /// Records that the stream sent rows of a table. Returns true if the table is newly captured,
+    /// or the stored state has another name for its records.
     pub(crate) fn note_rows(&mut self, rows: &SentRows<'_>) -> bool {
         let SentRows { oid, output, is_captured, commit, .. } = *rows;
         let published_as = Some(rows.output_oid).filter(|output| *output != oid);
@@ -254,7 +254,8 @@ impl Tracker {
         }
     }
 
-    /// Notes a reason to read a table again. The next comparison that contains `commit` reports it.
+    /// Records a reason to read a table again (a doubt). The next catalog comparison that sees
+    /// `commit` reports it.
     pub(crate) fn note_doubt(&mut self, oid: u32, commit: Option<Commit>, cause: String) {
         let Some(mut state) = self.tables.get(&oid).cloned() else { return };
         let earlier = state.doubt.take().and_then(|doubt| doubt.commit);
@@ -262,8 +263,9 @@ impl Tracker {
         self.set_table(oid, Some(state));
     }
 
-    /// Notes that consumers have emptied a name. If the stream has meanwhile delivered another table
-    /// under it, that table must be read again.
+    /// Records that consumers have removed all rows under a table name, whose latest description is
+    /// `newest`. If the stream has meanwhile delivered another table under that name, that table
+    /// must be read again.
     pub(crate) fn note_emptied(&mut self, newest: &TableDescription) {
         let oid = self.header.id_prefix.oid(newest.identity.id.as_deref());
         let is_delivered = |oid: &u32| self.tables.get(oid).is_some_and(|it| !it.is_under_root());
@@ -272,7 +274,8 @@ impl Tracker {
         }
     }
 
-    /// Returns true if a table has a doubt that no comparison has reported yet.
+    /// Returns true if any table has a reason to be read again that no catalog comparison has
+    /// reported yet.
     pub(crate) fn has_doubts(&self) -> bool {
         self.tables.values().any(|state| state.doubt.is_some())
     }

@@ -54,8 +54,8 @@ impl CheckedColumns {
         }
     }
 
-    /// Returns a description without ids of the columns that the stored state has, under their
-    /// stored names.
+    /// Returns a description, without ids, of the table's published columns that also appear in
+    /// `state`. The columns have their names from `state`.
     pub(crate) fn as_stored(
         inventory: &Inventory,
         table: &Table,
@@ -77,7 +77,7 @@ impl CheckedColumns {
         own.eq(described)
     }
 
-    /// Returns the facts that decide a description's JSON types and key.
+    /// Returns the catalog facts from which a description's JSON types and key are derived.
     pub(crate) fn facts(&self, table: &Table, has_modes: bool) -> TableFacts {
         let column = |column: &Attribute| {
             let facts = ColumnFacts {
@@ -97,8 +97,8 @@ impl CheckedColumns {
     }
 }
 
-/// Sets the ids of the columns of a description from release 0.2.0. That release stored each column's
-/// number with its names, in a state that may be older or newer than the description.
+/// Sets the column ids of a description that Highwater 0.2.0 stored. That release kept each
+/// column's number and names in the table state, which may be older or newer than the description.
 ///
 /// Returns a column that has no number, if it may live on under another name.
 pub(crate) fn number_released(

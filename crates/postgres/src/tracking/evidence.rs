@@ -18,13 +18,15 @@ use crate::schema::table_schema::CatalogColumn;
 #[derive(Debug)]
 pub(crate) struct Identified {
     pub(crate) columns: Vec<ColumnName>,
-    /// The numbers, in the root, of the columns that are proved dropped.
+    /// The numbers (`attnum`), in the partition tree's root, of the columns that are known to be
+    /// dropped.
     pub(crate) dropped: Vec<i16>,
-    /// The first column whose identity is not proved.
+    /// The name of the first column that could not be matched with certainty to a catalog column.
     pub(crate) unproven: Option<String>,
 }
 
-/// Everything that is known about the columns of a Relation message.
+/// The inputs for matching the columns of a Relation message, which has only names, to the
+/// catalog's column numbers.
 pub(crate) struct Evidence<'a> {
     pub(crate) relation: &'a Relation,
     /// The catalog, which is at least as new as the message.
@@ -35,7 +37,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) checked: Option<&'a TableState>,
     /// The description that consumers last received.
     pub(crate) previous: Option<&'a TableDescription>,
-    /// Whether all ids in `previous` were proved.
+    /// Whether every column id in `previous` is certain rather than guessed.
     pub(crate) is_previous_proved: bool,
     /// Whether the catalog's key is older than the last check, and is the replica identity.
     pub(crate) is_key_settled: bool,
@@ -50,7 +52,8 @@ enum Assumption {
     SamePublication,
     /// Any column may have joined or left the publication.
     AnyPublication,
-    /// The last check may be newer than the change, as it is after a takeover.
+    /// The last catalog check may be newer than the change, so the table state from that check is
+    /// not used.
     AnyTime,
 }
 
@@ -110,7 +113,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// Returns the number that a column of the table has in the root.
+    /// Returns the number (`attnum`) that a column has in the root of the table's partition tree.
     fn root_number(&self, column: &CatalogColumn) -> Option<i16> {
         let checked = self.checked.filter(|state| state.root(self.relation.oid) == self.root);
         let stored = || checked?.column(column.number).map(|stored| stored.number_in_root());
@@ -180,7 +183,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// Returns a new id for a column that is one of several `possible` columns.
+    /// Chooses an id for a message column that could be any of the `possible` catalog columns.
     fn guessed_id(&self, name: &str, possible: &[&CatalogColumn]) -> String {
         let previous = self.previous.iter().flat_map(|previous| &previous.columns);
         let earlier = previous.filter(|column| column.name == name).find_map(|it| it.id.clone());
@@ -201,8 +204,10 @@ impl Evidence<'_> {
         repeated.unwrap_or_else(|| unproven_id(self.root, name, self.at))
     }
 
-    /// Identifies the columns of a table that the catalog does not show. Such a table was dropped,
-    /// or it is read again, so a wrong guess leaves no wrong values. Rules get every possibility.
+    /// Assigns column ids from the previous description when the catalog has no matching table.
+    /// Such a table was dropped or will be read again, so a wrong guess leaves no wrong values.
+    /// Each uncertain column lists every id that it may have had, so that exclusions and masks
+    /// still apply.
     fn without_catalog(&self) -> Identified {
         let before = self.previous.map_or(&[][..], |previous| &previous.columns);
         let now = &self.relation.columns;

@@ -17,8 +17,8 @@ use crate::schema::partition::Place;
 const OVERLAPS: &str = "may have rows within the bounds of a removed partition";
 
 impl Tracker {
-    /// Has the partitions of `root` read again, after a dropped one showed columns that the catalog
-    /// can no longer identify.
+    /// Marks the partitions of `root` to be read again. Called when the stream shows a schema
+    /// change of a dropped partition, whose columns the catalog can no longer identify.
     pub(crate) fn doubt_partitions(&mut self, root: u32, commit: Commit) {
         let follows_ids = self.settings.follows_ids;
         let is_below = |(oid, state): &(u32, &TableState)| {
@@ -31,8 +31,9 @@ impl Tracker {
         }
     }
 
-    /// Returns true if consumers can follow a table to a new `name` at the position `at`, without a
-    /// second read. Snapshots are kept by name, so neither name may have an unfinished one.
+    /// Returns true if consumers can apply a table's rename to `name` at the position `at` without
+    /// a new snapshot. Snapshots are tracked by table name, so neither the old nor the new name may
+    /// have an unfinished one.
     pub(super) fn can_follow(&self, old: &TableState, name: &TableName, at: Lsn) -> bool {
         let is_passed = |first: &FirstSnapshot| {
             first.is_done() && first.ranges.iter().all(|range| range.point <= at)
@@ -52,7 +53,8 @@ impl Tracker {
 }
 
 impl Comparer<'_> {
-    /// Returns true if the table whose name a table's rows carry was renamed, and consumers follow it.
+    /// Returns true if the name under which a table's rows are delivered has changed by a rename,
+    /// and consumers can apply that rename without a new snapshot.
     pub(super) fn is_followed(&self, table: &Table) -> bool {
         let output = self.survey.inventory.output_of(table);
         let (Some(old), Some(output)) = (self.tracker.checked(table.oid), output) else {
@@ -63,8 +65,9 @@ impl Comparer<'_> {
             && self.tracker.can_follow(old, &output.name, self.survey.barrier)
     }
 
-    /// Handles a table whose rows no longer carry their previous name. Returns true if its `ddl`
-    /// record is enough for consumers, or if the table above it was queued for a second read.
+    /// Handles a table whose rows are no longer delivered under their previous name. Returns true
+    /// if nothing more is needed: its `ddl` record is enough for consumers, or its root was
+    /// reported for a new snapshot.
     pub(super) fn leaves_by_id(&mut self, old: &TableState, new: Option<&TableState>) -> bool {
         let (settings, inventory) = (&self.tracker.settings, &self.survey.inventory);
         if !settings.follows_ids {
@@ -91,8 +94,9 @@ impl Comparer<'_> {
         true
     }
 
-    /// Reads the partitions that may have received rows within the bounds of one that left. Consumers
-    /// remove those rows together with the old partition's.
+    /// Reports for a new snapshot the partitions that may have received rows within the bounds of a
+    /// dropped or detached partition. Consumers delete by those bounds, so they remove such rows
+    /// too.
     pub(super) fn refill_vacated_bounds(&mut self) {
         let (tracker, inventory) = (self.tracker, &self.survey.inventory);
         if !tracker.settings.follows_ids {

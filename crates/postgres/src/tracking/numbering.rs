@@ -6,17 +6,18 @@
 
 use crate::pgoutput::RelationColumn;
 
-/// The facts about one column number of the catalog at the time of the change.
+/// One column number (`attnum`) of the table, with what is known about its column at the time of
+/// the change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slot<'a> {
-    /// The name, if the column is known to have had it.
+    /// The column's name at the time of the change, if it is known.
     pub(super) name: Option<&'a str>,
     /// Whether the column is known to have been in the replica identity.
     pub(super) is_key: bool,
     pub(super) presence: Presence,
 }
 
-/// Whether a message has a column that was added before the change.
+/// Whether a Relation message must, may or cannot list a column that was added before the change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Presence {
     /// The column is published and still exists.
@@ -36,8 +37,9 @@ impl Slot<'_> {
     }
 }
 
-/// Returns, for each column, the indexes of the slots that it can be. The first `added` slots were
-/// added before the change. Returns `None` if no assignment fits.
+/// Returns, for each column of a Relation message, the indexes of the catalog columns in `slots`
+/// that it can match. The first `added` catalog columns were added before the change. Returns
+/// `None` if no assignment fits.
 pub(super) fn candidates(
     columns: &[RelationColumn],
     slots: &[Slot<'_>],

@@ -139,7 +139,8 @@ pub(crate) struct TableState {
     pub(crate) truncations: Vec<Commit>,
     /// Names other than `output` under which the stream sent its rows since the last comparison.
     pub(crate) other_names: Vec<(TableName, Commit)>,
-    /// Its places within its `ancestors`. Release 0.2.0 stored none.
+    /// The table's parent and partition bounds at each level of `ancestors`. Highwater 0.2.0 did
+    /// not store them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) places: Vec<Place>,
     /// The OID of the partitioned table whose name its records carry, if that is another table.
@@ -255,7 +256,8 @@ impl TableState {
     }
 }
 
-/// The state that belongs to a name in records rather than to a table, apart from its snapshot jobs.
+/// The state that is stored per table name in records rather than per table OID, apart from the
+/// snapshot jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Snapshots {

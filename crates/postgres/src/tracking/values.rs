@@ -16,7 +16,7 @@ impl Comparer<'_> {
             && precedes(xid, self.survey.inventory.visibility.horizon.xmax)
     }
 
-    /// Returns the cause if a column has values that no row event delivered.
+    /// Returns a reason to read the table again if a column has values that no row event delivered.
     pub(super) fn changed_column(
         &self,
         table: &Table,
@@ -52,8 +52,8 @@ impl Comparer<'_> {
         })
     }
 
-    /// Returns the cause if a table was rewritten. `VACUUM FULL`, `CLUSTER`, a new tablespace and a
-    /// streamed `TRUNCATE` do not count.
+    /// Returns a reason to read the table again if it was rewritten. `VACUUM FULL`, `CLUSTER`, a
+    /// new tablespace and a streamed `TRUNCATE` do not count.
     pub(super) fn rewritten(
         &self,
         table: &Table,
@@ -83,8 +83,9 @@ impl Comparer<'_> {
         Some(cause.to_owned())
     }
 
-    /// Returns the cause if the stream has shown that consumers may have wrong values. Moves to `new`
-    /// the findings of commits that are newer than the inventory.
+    /// Returns a reason to read the table again if the stream has shown that consumers may have
+    /// wrong values. Findings from commits that are newer than the inventory are carried over to
+    /// `new`.
     pub(super) fn doubted(&self, old: &TableState, new: &mut TableState) -> Option<String> {
         let visibility = &self.survey.inventory.visibility;
         let (due, later) =
@@ -112,8 +113,9 @@ impl Comparer<'_> {
         })
     }
 
-    /// Returns the cause if a composite type in one of a table's columns was altered. The stream's
-    /// values do not show whether that happened before or after they were written.
+    /// Returns a reason to read the table again if a composite type in one of its columns was
+    /// altered. The stream's values do not show whether they were written before or after the
+    /// alteration.
     pub(super) fn altered_composite(&self, new: &TableState) -> Option<String> {
         let column = new.columns.iter().find(|column| {
             let changes = self.survey.inventory.composite_changes(column.type_oid);
@@ -122,8 +124,8 @@ impl Comparer<'_> {
         Some(format!("changed: column {} has a type whose labels or fields changed", column.name))
     }
 
-    /// Returns the cause if the rows of a table that is newer than the last comparison may have
-    /// changed since the stream delivered them.
+    /// Returns a reason to read a table again if it was created after the last comparison and its
+    /// rows may have changed since the stream delivered them.
     pub(super) fn changed_since_creation(&self, table: &Table, new: &TableState) -> Option<String> {
         let is_published = |number| new.column(number).is_some();
         match table.columns.iter().find(|it| it.has_missing_value && is_published(it.number)) {

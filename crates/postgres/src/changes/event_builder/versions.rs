@@ -20,13 +20,15 @@ use crate::schema::table_schema::{Definition, Table, TableFacts};
 use crate::tracking::evidence::Evidence;
 use crate::tracking::state::{TableState, UsedLabel};
 
-/// The stored descriptions that bear on one event.
+/// The stored table descriptions that apply at one event of a transaction.
 struct Stored {
     /// The description that consumers have before the event.
     previous: Option<Arc<TableDescription>>,
-    /// The description that an earlier run began at the event.
+    /// The table's description that begins exactly at this event, if an earlier run of the task
+    /// stored one.
     begun: Option<Arc<TableDescription>>,
-    /// Whether release 0.2.0 began one there.
+    /// Whether Highwater 0.2.0 stored a description, without ids, that begins exactly at this
+    /// event.
     is_released: bool,
     /// Whether an earlier run delivered the event. Its decisions must then be repeated, although
     /// the catalog has moved on, or the rest of the transaction would be numbered differently.
@@ -146,7 +148,8 @@ impl Stored {
         }
     }
 
-    /// Returns the description that an earlier run used for a relation at this event.
+    /// Returns the description that an earlier run of the task used at this event, if it has ids
+    /// and the same table and column names as the relation.
     fn repeated(&self, known: &KnownRelation) -> Option<&TableDescription> {
         let used =
             self.begun.as_deref().or(self.previous.as_deref().filter(|_| self.is_replayed))?;
@@ -156,7 +159,8 @@ impl Stored {
         Some(used).filter(|used| is_same && used.identity.id.is_some())
     }
 
-    /// Returns true if a change counts as an event of its transaction.
+    /// Returns true if a schema change is emitted as a `ddl` event, and so takes an event index in
+    /// its transaction.
     fn is_event(&self, relation: &Relation, change: &SchemaChange) -> bool {
         let previous = self.previous.as_ref().filter(|previous| previous.table == change.table);
         let has_same_columns = previous.is_some_and(|previous| {
@@ -178,15 +182,15 @@ impl Stored {
     }
 }
 
-/// The key of a table whose Relation message flags none.
+/// The key columns to use for a table whose Relation message marks no columns as its key.
 struct Key {
     columns: Option<Vec<String>>,
     /// The transaction from which the catalog's key applies, if an older key is used until then.
     pending: Option<u32>,
 }
 
-/// Under `REPLICA IDENTITY FULL` the key comes from the current catalog. A transaction that predates
-/// a new key keeps the old key.
+/// Chooses the key columns for a relation's rows in `commit`. Under `REPLICA IDENTITY FULL` the key
+/// comes from the current catalog, but a transaction that predates a new key keeps the old key.
 fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Commit) -> Key {
     let KnownRelation { relation, facts, .. } = known;
     let has_new_key = delivery.tracker.checked(relation.oid).is_some_and(|state| {
@@ -207,8 +211,9 @@ fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Comm
     Key { columns, pending }
 }
 
-/// Returns the parents of a relation's table. A parent keeps the name that consumers know, because
-/// the stream does not show its rename, and the cached facts may be older than the last check.
+/// Returns the partitioned tables above a relation's table. Each keeps its name from the previous
+/// description, because the stream does not show a parent's rename, and the cached catalog facts
+/// may be older than the last catalog check.
 fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<Parent> {
     let (prefix, facts) = (&delivery.tracker.header().id_prefix, &known.facts.table);
     let previous = stored.previous.as_ref().map(|previous| &previous.identity.parents);
@@ -226,7 +231,8 @@ fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<P
     parents
 }
 
-/// Gives ids to a relation's columns. Also returns a column whose identity is not proved.
+/// Assigns ids to a relation's columns. Also returns the name of the first column that could not be
+/// matched with certainty to a catalog column.
 fn identify<'a>(
     delivery: &Delivery,
     known: &'a KnownRelation,
