@@ -46,6 +46,12 @@ class CaughtUp(ReplicateTest):
             source.run("ALTER TABLE late ADD level int NOT NULL DEFAULT 8")
             self.paste("Verify", printed, f"--recheck 0s --connector {source.name}")
 
+    def test_new_tables_that_cannot_be_captured_are_named(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        self.start(source, target)
+        source.run("CREATE TABLE keyless (a int); INSERT INTO keyless VALUES (1)")
+        self.assertRegex(self.replicate(source, target), "PG_TABLE_NOT_PUBLISHED.*keyless")
+
     def test_a_renamed_table_is_not_read_again_and_a_dropped_one_stays_away(self) -> None:
         for engines in (("postgres", "postgres"), ("mysql", "mysql")):
             source, target = self.pair(*engines)

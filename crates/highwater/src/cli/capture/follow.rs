@@ -41,16 +41,17 @@ pub(super) async fn run(
             _ => error,
         })
     };
+    let mut warned = HashSet::new();
     tokio::select! {
         printed = printing => printed,
-        error = supervise(api, name) => Err(error),
+        error = supervise(api, name, &mut warned) => Err(error),
     }
 }
 
 /// Watches the connector, and returns its error once it fails. Without this watch, a failure would
-/// look like an idle database.
-pub(crate) async fn supervise(api: &Api, name: &str) -> CliError {
-    let (watch, mut printed) = (Watch::new(api, name), HashSet::new());
+/// look like an idle database. `printed` holds the current warnings that the user has seen.
+pub(crate) async fn supervise(api: &Api, name: &str, printed: &mut HashSet<String>) -> CliError {
+    let watch = Watch::new(api, name);
     loop {
         // The tail reports a server that is down.
         let status = match watch.status().await {
@@ -65,8 +66,16 @@ pub(crate) async fn supervise(api: &Api, name: &str) -> CliError {
         if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
             notes.insert(format!("connector {name} is {state}, so no changes arrive"));
         }
-        notes.difference(&printed).for_each(|note| output::note(&format!("warning  {note}")));
-        printed = notes;
+        notes.difference(printed).for_each(|note| output::note(&format!("warning  {note}")));
+        *printed = notes;
         tokio::time::sleep(STATUS_INTERVAL).await;
+    }
+}
+
+/// Prints the connector's warnings that have appeared since [`supervise`] last looked.
+pub(crate) async fn print_new_warnings(api: &Api, name: &str, printed: &HashSet<String>) {
+    let status = Watch::new(api, name).status().await.unwrap_or_default();
+    for note in warnings(&status).into_iter().filter(|note| !printed.contains(*note)) {
+        output::note(&format!("warning  {note}"));
     }
 }

@@ -1,5 +1,6 @@
 //! Shows the progress of a pipeline.
 
+use std::collections::HashSet;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use super::catch_up::{POLL_INTERVAL, through_outage};
 use super::goal::Goal;
 use super::{Connectors, own_path, path};
 use crate::cli::api::Api;
-use crate::cli::capture::follow::supervise;
+use crate::cli::capture::follow::{print_new_warnings, supervise};
 use crate::error::CliError;
 use crate::output::{self, Output};
 use crate::record_text::printable;
@@ -41,13 +42,17 @@ pub(super) async fn show(
         }
     };
     let mut progress = output::Progress::new();
+    let (mut source_warnings, mut sink_warnings) = (HashSet::new(), HashSet::new());
     tokio::select! {
         reached = Box::pin(reaching) => reached,
         failed = follow(api, format, names, &mut progress) => failed,
-        error = supervise(api, names.source) => Err(error),
-        error = supervise(api, names.sink) => Err(error),
+        error = supervise(api, names.source, &mut source_warnings) => Err(error),
+        error = supervise(api, names.sink, &mut sink_warnings) => Err(error),
     }?;
     progress.end();
+    // The barrier's own check may have found a problem, such as a table that cannot be published.
+    print_new_warnings(api, names.source, &source_warnings).await;
+    print_new_warnings(api, names.sink, &sink_warnings).await;
     let line = match format {
         Output::Text => "The target has caught up.".to_owned(),
         Output::Json => {
