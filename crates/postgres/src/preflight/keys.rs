@@ -231,7 +231,7 @@ pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec
             code::TABLE,
             format!("the column pattern {pattern} matches no column of a captured table"),
             "the column that was meant is delivered as it is, and is not the record key",
-            "write the pattern as schema.table.column, or remove it",
+            "write the pattern as schema.table.column; remove it only if no renamed column relies on it",
         )
     });
     let is_missing =
