@@ -213,14 +213,8 @@ async fn a_hidden_value_reaches_no_file_of_the_log() {
     assert!(found(r#""masked":"***""#) && !found("HIDDEN"));
 
     keys["column.exclude.list"] = "public.t.id".into();
-    succeeded(&running.run(&[
-        "connector",
-        "update",
-        &name,
-        "-f",
-        &file(&dir, &name, &keys),
-        "--wait",
-    ]));
+    // The first catalog check stops the task, which may be before or after this command returns.
+    running.run(&["connector", "update", &name, "-f", &file(&dir, &name, &keys), "--wait"]);
     client.batch_execute("INSERT INTO t VALUES (3)").await.unwrap();
     let is_stopped = |_| {
         std::thread::sleep(Duration::from_millis(100));
