@@ -11,8 +11,8 @@ type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS staged (n INTEGER PRIMARY KEY, change TEXT, is_upsert INTEGER)";
-/// Stages a change. `is_upsert` is stored separately, because the JSON does not say whether the
-/// table has a key.
+/// Inserts a change into the staging table. `is_upsert` has its own column, because the change's
+/// JSON does not say whether the source table has a key.
 const STAGE: &str = "INSERT INTO staged (change, is_upsert) VALUES (?, ?)";
 const RESET: &str = "DELETE FROM booked";
 const REPLACE: &str = "DELETE FROM booked WHERE id = $1::text::bigint AND record_id <> $2";
@@ -39,7 +39,8 @@ async fn stage(log: Connection) -> Outcome {
     }
 }
 
-/// Deletes an entry only after applying it. A crash can repeat it, so the sink needs a unique key.
+/// Applies staged changes to the sink database, and then deletes them from the staging table. A
+/// crash can apply a change twice, so the sink table needs a unique key.
 async fn work(log: Connection) -> Outcome {
     let (sink, connection) = connect(&var("SINK")?, NoTls).await?;
     tokio::spawn(connection);

@@ -44,7 +44,8 @@ impl Assembler {
         self.fault = self.message(message, status).err();
     }
 
-    /// Returns the complete changes that precede an error before the error itself.
+    /// Returns the next complete run of changes. A pending error is returned only after the changes
+    /// that preceded it.
     pub(crate) fn pop(&mut self) -> Option<Result<Run, Error>> {
         self.ready.take().map(Ok).or_else(|| self.fault.take().map(Err))
     }
@@ -62,7 +63,8 @@ impl Assembler {
         if self.held_bytes > self.max_bytes { Err(Error::TooLarge) } else { Ok(()) }
     }
 
-    /// Returns the record itself, or the record that a last chunk completes.
+    /// Reassembles chunked records. Returns `None` until the last chunk arrives, and then the
+    /// joined record. Returns a record that is not chunked unchanged.
     fn joined(&mut self, record: Value) -> Result<Option<Value>, Error> {
         match text(&record, "op_type") {
             "CHUNK" if record["index"] == self.chunks.len() => {
@@ -98,7 +100,8 @@ impl Assembler {
         Ok(())
     }
 
-    /// Handles a gap that takes the place of one row. No `COMMIT` follows it directly.
+    /// Handles a gap record that replaces one skipped row. If the row was the last of its
+    /// transaction, closes the transaction, because no `COMMIT` record follows.
     fn skipped_row(&mut self, record: &Value) -> Result<(), Error> {
         self.gap(Gap { code: text(record, "code").into(), what: text(record, "what").into() })?;
         self.advance(record)?;
@@ -127,8 +130,11 @@ impl Assembler {
         Ok(())
     }
 
-    /// Handles a heartbeat. Heartbeats have a position only between transactions, so a transaction
-    /// that is still open has lost its end record and is reported as a gap.
+    /// Advances the position to that of a heartbeat record, and reports each open transaction as a
+    /// gap.
+    ///
+    /// A heartbeat has a position only between transactions, so a transaction that is still open
+    /// has lost its end record.
     fn heartbeat(&mut self, record: &Value) -> Result<(), Error> {
         let Some(pos) = record["pos"].as_str() else { return Ok(()) };
         self.held.pos = pos.to_owned();
@@ -156,7 +162,8 @@ impl Assembler {
     }
 }
 
-/// Returns the record inside a CloudEvent. A row with a column `specversion` also has `op_type`.
+/// Returns the `data` of a CloudEvent, or any other record unchanged. A record with `op_type` is
+/// not a CloudEvent, even if it has a column named `specversion`.
 fn unwrapped(mut record: Value) -> Value {
     let is_event = record.get("specversion").is_some() && record.get("op_type").is_none();
     if is_event { record["data"].take() } else { record }

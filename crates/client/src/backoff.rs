@@ -7,8 +7,11 @@ use crate::Error;
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 /// A connection that lasts this long resets the backoff.
 pub(crate) const STABLE: Duration = Duration::from_secs(10);
-/// Number of retries after `ahead_of_log`. A log that ends before the position may be catching up,
-/// but a restored log never will.
+/// Number of retries after the error `ahead_of_log`, which means that the checkpoint is past the
+/// end of the server's log.
+///
+/// Retries help if the log is still catching up. They are limited because a log restored from a
+/// backup never reaches the checkpoint.
 const RETRIES_AHEAD: u32 = 3;
 
 /// Counts consecutive failures.

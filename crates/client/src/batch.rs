@@ -2,10 +2,10 @@
 
 use crate::{Change, Checkpoint};
 
-/// Changes, and the checkpoint after them.
+/// A group of changes from a stream, and the checkpoint that follows them.
 ///
-/// A batch without changes carries a heartbeat's position. Commit it too, so that the checkpoint of
-/// a consumer whose changes are all filtered out stays within retention.
+/// An empty batch carries the position of a heartbeat. Commit empty batches too. Otherwise, if the
+/// stream filters out all changes, retention can delete the checkpoint's position.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Batch {
@@ -15,11 +15,12 @@ pub struct Batch {
     pub gaps: Vec<Gap>,
     /// Whether the server reported that it had nothing more to send.
     pub caught_up: bool,
-    /// The checkpoint after the changes. Save it together with their effect, or after it.
+    /// The checkpoint that follows this batch. Save it in the transaction that applies the changes,
+    /// or after the changes are durable.
     pub checkpoint: Checkpoint,
 }
 
-/// Changes that will not be delivered.
+/// A report of changes that are missing from the stream and will not be delivered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Gap {
     /// `records_purged`, `transaction_incomplete`, or the error code of a skipped row.

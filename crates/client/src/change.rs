@@ -9,10 +9,11 @@ use serde_json::Value;
 
 use crate::SchemaChange;
 
-/// A record that has a position. `Display` writes its JSON, and `FromStr` reads that JSON.
+/// A change record from a stream, such as an insert or a DDL statement. `Display` writes it as
+/// JSON, and `FromStr` parses that JSON.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Change {
-    /// All members of the record. Numbers keep their digits.
+    /// The complete record as JSON. Numbers are not rounded.
     pub record: Value,
     /// The table's `OBJECT_METADATA` at the time of the change, if the stream sent it.
     pub description: Option<Arc<Value>>,
@@ -27,7 +28,7 @@ pub enum Cell<'a> {
     Null,
     /// The image has no such column, or the record has no such image.
     Absent,
-    /// The column did not change, and the source did not repeat it.
+    /// The column did not change, and the source database omitted its value.
     Unchanged,
     /// The source does not know the value.
     Unavailable,
@@ -40,7 +41,8 @@ pub enum Cell<'a> {
 }
 
 impl Cell<'_> {
-    /// Returns a complete value as text, with all digits of a number. Other cells give `None`.
+    /// Returns the value of a [`Cell::Value`] as text, without rounding numbers. Returns `None` for
+    /// every other variant.
     pub fn text(self) -> Option<String> {
         let Self::Value(value) = self else { return None };
         Some(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
@@ -68,15 +70,16 @@ impl Change {
         self.record["csn"].as_str()
     }
 
-    /// Returns whether to empty your copy of the table at this change: its snapshot starts or
-    /// starts over, or the table was truncated.
+    /// Returns whether the application must empty its copy of the table at this change. This is
+    /// true when a snapshot of the table starts or restarts, and for `TRUNCATE`.
     pub fn resets_table(&self) -> bool {
         matches!(self.operation(), "SNAPSHOT_BEGIN" | "TRUNCATE")
     }
 
-    /// Returns whether this is a snapshot row that replaces an earlier row with the same key.
+    /// Returns whether this is a snapshot row that must replace any earlier row with the same key.
     ///
-    /// It is false for a table without a key. Without a `description`, a key is assumed.
+    /// Returns false for a table without a key. If `description` is `None`, the table is assumed to
+    /// have a key.
     pub fn is_upsert(&self) -> bool {
         let columns = self.description.as_ref().and_then(|table| table["columns"].as_object());
         let has_key = columns.is_none_or(|all| all.values().any(|column| column["key"] == true));

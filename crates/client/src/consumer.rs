@@ -8,11 +8,13 @@ use crate::backoff::{Backoff, STABLE};
 use crate::socket::Socket;
 use crate::{Batch, Checkpoint, Error, Options, Status, Store};
 
-/// Placeholder position that is stored from a start at `now` until the first commit, so that no
-/// process starts at a later `now` and skips changes.
+/// Placeholder that is stored as the checkpoint when a consumer starts at `now`, until its first
+/// commit.
+///
+/// It prevents a restarted consumer from starting at a later `now`, which would skip changes.
 const NOW: &str = "now";
 
-/// Reads one stream under one name.
+/// A named reader of one stream, which resumes from the checkpoint in its store.
 pub struct Consumer<S> {
     options: Options,
     store: S,
@@ -95,8 +97,8 @@ impl<S: Store> Consumer<S> {
         }
     }
 
-    /// Reloads the stored position, because only the store knows whether the application's
-    /// transaction committed.
+    /// Reloads the checkpoint from the store to learn whether the application committed the last
+    /// batch. Fails if the batch was not committed, or if another consumer moved the checkpoint.
     async fn settle(&mut self) -> Result<(), Error> {
         let Checkpoint { scope, previous, pos } = &mut self.checkpoint;
         let stored = self.store.load(scope).await?;

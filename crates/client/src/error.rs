@@ -19,7 +19,8 @@ pub enum Error {
     /// Changes are missing, and `accept_gaps` is not set.
     #[error("{}; reconcile, then resume with accept_gaps", .0.what)]
     Gap(Gap),
-    /// Starting at `now` again would skip the changes since the first start.
+    /// The consumer started at `now` and was interrupted before its first commit. Starting at `now`
+    /// again would skip the changes in between.
     #[error(
         "the consumer started at now and stopped before its first commit; \
          set begin to an earlier time"
@@ -70,7 +71,8 @@ impl Error {
         }
     }
 
-    /// Converts a rejected handshake. The response may come from a proxy.
+    /// Converts the HTTP response to a rejected WebSocket handshake into an error. The response may
+    /// come from a proxy, so its body need not be JSON.
     pub(crate) fn of_answer(status: u16, body: &[u8]) -> Self {
         let body = serde_json::from_slice(body).unwrap_or_default();
         Self::refused(&body, &format!("HTTP_{status}"), matches!(status, 408 | 429 | 500..))

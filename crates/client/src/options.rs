@@ -16,7 +16,8 @@ pub struct Options {
     pub scope: Scope,
     /// The starting point if there is no checkpoint.
     pub begin: Begin,
-    /// Ends batches only between source transactions.
+    /// Whether a batch ends only at the end of a source transaction, so that no transaction is
+    /// split.
     pub whole_transactions: bool,
     /// Reports missing changes in [`Batch::gaps`](crate::Batch::gaps) instead of failing.
     pub accept_gaps: bool,
@@ -30,7 +31,8 @@ pub struct Options {
     pub silence: Duration,
     /// The longest wait between connection attempts.
     pub max_backoff: Duration,
-    /// The limit for the JSON of one message, and of an incomplete transaction or chunked record.
+    /// Maximum bytes of JSON in one message, and in the buffer for an incomplete transaction or
+    /// chunked record.
     pub max_bytes: usize,
 }
 
@@ -85,7 +87,7 @@ pub enum Begin {
     Earliest,
     /// After the newest record.
     Now,
-    /// At a commit time in ISO 8601, or after a `pos`.
+    /// Starts at a commit time in ISO 8601, or after a record's position (its `pos` field).
     At(String),
 }
 

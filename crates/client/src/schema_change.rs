@@ -3,7 +3,8 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A change of one table's definition. Ids survive renames, and are `None` if the source has none.
+/// A change of one table's definition. Table and column ids stay the same across renames, and are
+/// `None` if the source database has no such ids.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct SchemaChange {
@@ -11,7 +12,7 @@ pub struct SchemaChange {
     pub table: String,
     /// The table's id.
     pub table_id: Option<String>,
-    /// The delivered columns after the change.
+    /// The table's columns after the change, limited to those that the stream delivers.
     pub columns: Vec<SchemaColumn>,
     /// The differences, in the order in which to apply them.
     pub actions: Vec<SchemaAction>,
@@ -33,13 +34,14 @@ pub struct SchemaColumn {
     pub key: bool,
 }
 
-/// One difference of a schema change.
+/// One step of a schema change, such as renaming a column.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct SchemaAction {
     /// The kind of difference, such as `column_renamed`. Later servers may add kinds.
     pub action: String,
-    /// The members that this kind has, such as `id`, `from` and `to`.
+    /// The parameters of the action, such as `id`, `from` and `to`. They depend on the kind of
+    /// action.
     #[serde(flatten)]
     pub details: serde_json::Map<String, Value>,
 }

@@ -19,10 +19,12 @@ use crate::{Error, Login, Options, Tls};
 trait Transport: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 
-/// Reads only on demand, so a slow application slows the server down instead of filling memory.
+/// A WebSocket connection to a stream. It reads only on demand, so a slow application slows the
+/// server down instead of filling memory.
 pub(crate) struct Socket {
     stream: WebSocketStream<Box<dyn Transport>>,
-    /// Half of the silence timeout. It elapses once before a ping and once after it.
+    /// Half of the silence timeout. After this time without data, the client sends a ping. After
+    /// the same time again, the connection counts as lost.
     half_timeout: Duration,
     /// The read deadline. It is stored here so that cancelling a read does not postpone the
     /// timeout.

@@ -31,7 +31,8 @@ impl Cluster {
         Self { admin: Admin::new(reader.clone()), reader }
     }
 
-    /// Contacts the cluster before a change, while a failure still means that nothing was sent.
+    /// Checks that the cluster is reachable. Call it before sending a change, so that a connection
+    /// failure can be reported as having changed nothing.
     pub(crate) async fn reach(&self) -> Result<(), CliError> {
         match self.admin.cluster_id().await {
             Ok(_) | Err(KafkaError::Unsupported { .. }) => Ok(()),
@@ -64,8 +65,10 @@ pub(crate) fn failure(error: &KafkaError) -> CliError {
     CliError::unchanged(exit, code, error.to_string()).remedy(remedy)
 }
 
-/// Converts the error of a change that may have been sent. Unless the cluster rejected the change, its
-/// outcome is unknown, and `check` is the command that shows it.
+/// Converts the error of a Kafka request that modifies the cluster into a command error.
+///
+/// Unless the cluster rejected the request, the outcome is unknown. The error then tells the user
+/// to run the command `check`.
 pub(crate) fn change_failure(error: &KafkaError, check: &str) -> CliError {
     let is_rejected = match error {
         KafkaError::Refused { code, .. } => {

@@ -69,7 +69,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Delay before the line appears, so that fast operations show none.
+    /// Delay before the progress line appears, so that fast operations show no progress line.
     const AFTER: Duration = Duration::from_secs(1);
 
     pub(crate) fn new() -> Self {

@@ -16,7 +16,7 @@ use crate::options::escaped;
 /// Stores one position for each scope. Use a [`FileStore`], a `rusqlite::Connection`, a
 /// `tokio_postgres::Client`, or one of your own.
 pub trait Store {
-    /// Prepares storage for a checkpoint, and keeps an existing one.
+    /// Prepares the store to hold the checkpoint of `scope`. An existing checkpoint is not changed.
     fn enrol(&mut self, scope: &Scope) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Returns the last saved position, or an empty string if there is none.
@@ -36,14 +36,15 @@ pub struct Scope {
     pub consumer: String,
 }
 
-/// The text is safe to use as a file name.
+/// Formats the consumer and stream names as text that is safe to use as a file name.
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", escaped(&self.consumer), escaped(&self.stream))
     }
 }
 
-/// A transition from the stored position to the next one. Only one writer can apply it.
+/// An update of a consumer's stored position from `previous` to `pos`. The update is a
+/// compare-and-swap, so only one writer can apply it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Checkpoint {
     /// The stream and consumer that the checkpoint belongs to.

@@ -12,8 +12,8 @@ const CREATE: &str = "DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NUL
     CREATE TABLE IF NOT EXISTS highwater_checkpoints
         (stream text, consumer text, pos text NOT NULL, PRIMARY KEY (stream, consumer));
     END IF; END $$";
-/// Adds the checkpoint's row if it is missing. The statement also waits for a commit that a killed
-/// predecessor left in progress.
+/// Inserts the checkpoint's row if it is missing. If a killed consumer's commit on that row is
+/// still in progress, the statement waits for it.
 const ADD: &str = "INSERT INTO highwater_checkpoints VALUES ($1, $2, '') ON CONFLICT DO NOTHING";
 const LOAD: &str = "SELECT pos FROM highwater_checkpoints WHERE stream = $1 AND consumer = $2";
 const SAVE: &str =
@@ -36,7 +36,8 @@ impl Store for Client {
 }
 
 impl Checkpoint {
-    /// Commits a transaction of the store together with this checkpoint, or neither.
+    /// Saves this checkpoint in `transaction` and commits it, so that the application's writes and
+    /// the checkpoint are stored atomically.
     pub async fn commit_postgres(&self, transaction: Transaction<'_>) -> Result<(), Error> {
         let Self { scope, previous, pos } = self;
         let rows =

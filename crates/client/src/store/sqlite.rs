@@ -12,7 +12,7 @@ const LOAD: &str = "SELECT pos FROM highwater_checkpoints WHERE stream = ? AND c
 const SAVE: &str =
     "UPDATE highwater_checkpoints SET pos = ? WHERE stream = ? AND consumer = ? AND pos = ?";
 
-/// Every call blocks the current thread.
+/// Stores checkpoints in a SQLite table. Every call blocks the current thread.
 impl Store for Connection {
     async fn enrol(&mut self, scope: &Scope) -> Result<(), Error> {
         self.execute_batch(CREATE).map_err(failed)?;
@@ -29,7 +29,8 @@ impl Store for Connection {
 }
 
 impl Checkpoint {
-    /// Commits a transaction of the store together with this checkpoint, or neither.
+    /// Saves this checkpoint in `transaction` and commits it, so that the application's writes and
+    /// the checkpoint are stored atomically.
     pub fn commit_sqlite(&self, transaction: Transaction<'_>) -> Result<(), Error> {
         // SQLite may have rolled back already, for example through ON CONFLICT ROLLBACK. The
         // checkpoint would then be committed alone.

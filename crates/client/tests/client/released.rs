@@ -35,7 +35,7 @@ macro_rules! fields {
     };
 }
 
-/// Like `fields!`, but also fails to compile if the struct has a field that is not listed.
+/// Compiles only if the struct has exactly the listed public fields, with exactly these types.
 macro_rules! literal {
     ($name:ident { $($field:ident: $type:ty),+ $(,)? }) => {
         let _ = |value: $name| {

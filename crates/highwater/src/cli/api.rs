@@ -38,7 +38,8 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
-/// While a response is outstanding, the server is probed at this interval, and has this long to answer.
+/// Interval between liveness probes while a request waits for its response. Also the timeout of
+/// each probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
@@ -47,19 +48,19 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The client of one server.
+/// The REST API client for one Highwater server.
 pub(crate) struct Api {
     /// The base URL, without a trailing slash.
     pub(crate) url: String,
-    /// The headers of every request: the login, if there is one.
+    /// The headers sent with every request: `Authorization`, if the user gave credentials.
     pub(crate) headers: HeaderMap,
     authority: Authority,
     tls: Option<ClientTls>,
-    /// Set after the first request. Only that one waits for the server to start.
+    /// Whether a request has been sent. Only the first request waits for the server to start.
     is_used: AtomicBool,
     /// Set once the server has accepted a change from this command.
     has_changed: AtomicBool,
-    /// Set while the latest request has timed out.
+    /// Whether the latest request timed out.
     is_silent: AtomicBool,
     probe_timeout: Duration,
 }
@@ -91,7 +92,8 @@ impl Api {
         })
     }
 
-    /// Returns the client of another server, which must not get this command's login. The URL may have its own.
+    /// Returns a client for a third-party server, such as Kafka Connect. It uses only the
+    /// credentials in `url`, never those of the command line.
     pub(crate) fn foreign(url: &str) -> Result<Self, CliError> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let (login, address) =
@@ -293,8 +295,8 @@ impl Api {
         )
     }
 
-    /// Returns the error's `kept` text, which tells the user what state remains, for a failed
-    /// request that changed nothing.
+    /// Returns the text that tells the user, after a failed request, whether earlier requests of
+    /// this command changed anything.
     fn unchanged(&self) -> &'static str {
         if self.has_changed.load(Ordering::Relaxed) {
             EARLIER_CHANGES
@@ -303,8 +305,8 @@ impl Api {
         }
     }
 
-    /// Returns the error's `kept` text, which tells the user what state remains, for a request that
-    /// could not be sent.
+    /// Returns the text that tells the user, after a request could not be sent, whether earlier
+    /// requests of this command changed anything.
     fn unsent(&self) -> &'static str {
         match self.has_changed.load(Ordering::Relaxed) {
             true => EARLIER_CHANGES,

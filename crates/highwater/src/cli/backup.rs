@@ -15,7 +15,7 @@ use crate::error::{CliError, blocking};
 use crate::output::{self, Progress, Report};
 use crate::server::{backed_up, exit_of, failed, restored};
 
-/// Interval at which the progress of a copy is polled.
+/// Interval at which the progress of a backup or restore is polled.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `highwater backup`.
@@ -100,7 +100,7 @@ fn open(data_dir: &Path) -> Result<Log, CopyError> {
     Ok(Log::open(fs, data_dir, config)?)
 }
 
-/// Runs a copy in this process and prints its progress.
+/// Runs a backup or restore in this process, without a server, and prints its progress.
 async fn here(
     work: impl FnOnce(&CopyProgress) -> Result<Value, CopyError> + Send + 'static,
 ) -> Result<Value, CliError> {

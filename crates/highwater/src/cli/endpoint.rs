@@ -80,7 +80,8 @@ impl Endpoint {
         Ok(Self { role, engine, address, keys })
     }
 
-    /// Returns a part such as `user`, or an empty string.
+    /// Returns the connection setting `database.NAME`, such as `database.user`, or an empty string
+    /// if it is not set.
     pub(super) fn part(&self, name: &str) -> &str {
         self.keys.get(&format!("database.{name}")).map_or("", String::as_str)
     }
@@ -90,7 +91,8 @@ impl Endpoint {
         ["hostname", "port", "dbname"].map(|name| self.part(name))
     }
 
-    /// Returns a URL that does not depend on the environment. It never has the password.
+    /// Returns the database's URL, including connection settings that came from environment
+    /// variables. The URL never contains the password.
     pub(super) fn url(&self, has_user: bool) -> String {
         let scheme = if self.engine == Engine::Postgres { "postgres" } else { "mysql" };
         let user = if has_user { segment(self.part("user")) + "@" } else { String::new() };
@@ -166,9 +168,11 @@ pub(super) fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CliE
     })
 }
 
-/// Returns the tables that a source connector's include and exclude lists select, with the
-/// partitions of those tables. As in the connector, excluding a table also excludes its partitions,
-/// and a tool's temporary work table is selected only by its exact name.
+/// Returns the tables that a source connector's include and exclude lists select, and their
+/// partitions.
+///
+/// The rules match the connector's. Excluding a table also excludes its partitions. A tool's
+/// temporary work table is selected only by its exact name.
 pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CliError> {
     let [databases, schemas, names] =
         ["database", "schema", "table"].map(|it| name_filter(config, it));

@@ -1,4 +1,4 @@
-//! Plans, applies and lists moves for `highwater offsets`.
+//! Plans, applies and lists changes of a connector's stored offset, for `highwater offsets`.
 
 use axum::http::Method;
 use serde_json::{Map, Value, json};

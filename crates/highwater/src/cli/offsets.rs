@@ -106,8 +106,8 @@ pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CliError
     }
 }
 
-/// Returns the only entry whose partition has the given fields. If no entry matches, returns a new
-/// entry with these fields as its whole partition.
+/// Returns the one stored offset whose source partition has all the fields in `partition`. If none
+/// matches, returns an empty offset for `partition`.
 fn chosen(
     name: &str,
     entries: Vec<Value>,

@@ -21,7 +21,8 @@ use super::translation;
 use crate::error::{CliError, Exit, listed};
 use crate::output::{self, Output, Progress};
 
-/// Number of ids of each kind shown in text output. JSON output has all of them.
+/// Number of row ids that text output lists for each kind of difference, such as missing rows. JSON
+/// output lists all ids.
 const NAMED: usize = 3;
 
 pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CliError> {

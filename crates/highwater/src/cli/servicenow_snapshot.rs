@@ -68,7 +68,8 @@ impl<'a> Source<'a> {
         format!("/connectors/{}/{rest}", segment(self.name))
     }
 
-    /// Stores the entries that `plan` derives from the offsets of the stopped connector.
+    /// Changes the ServiceNow connector's stored offsets while it is stopped. `plan` computes the
+    /// new entries from the current offsets.
     async fn edit(
         &self,
         reason: &str,

@@ -16,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which `--wait` tolerates a restarting task.
 const GRACE: Duration = Duration::from_secs(60);
 
-/// Time for which a running task may have taken a request without reporting its job.
+/// Maximum wait for a running task to report a snapshot job after it has accepted the snapshot
+/// request.
 const REPORT_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliError> {
@@ -71,7 +72,7 @@ fn path(connector: &str) -> String {
     format!("/highwater/v1/connectors/{}/snapshots", segment(connector))
 }
 
-/// Returns the progress of the named tables, or of all.
+/// Returns the snapshot progress of the `named` tables, or of all tables if `named` is empty.
 async fn report(
     api: &Api,
     name: &str,
@@ -105,26 +106,28 @@ fn progress_text(report: &Value) -> String {
     text
 }
 
-/// The state of one request.
+/// The progress of one snapshot request.
 #[derive(PartialEq, Eq, Debug)]
 enum RequestState {
-    /// The task has not taken the request, or is still working on it.
+    /// The task has not started the snapshot request, or has not finished it.
     Running,
-    /// The task has taken the request, but reports no job of it for this table.
+    /// The task has accepted the snapshot request, but reports no snapshot job for the named table.
     Unreported(String),
-    /// Every table has reached a final state. Holds their entries.
+    /// The snapshot of every requested table has ended. Contains each table's entry in the progress
+    /// report.
     Ended(Vec<Value>),
 }
 
-/// A request that `--wait` follows.
+/// A snapshot request whose completion `--wait` waits for.
 struct Request {
     /// The server's answer to the request.
     accepted: Value,
-    /// The report from just before the request.
+    /// The snapshot progress report from just before this request was sent.
     earlier: Value,
-    /// The flags with which the request is repeated.
+    /// The request's `--since`, `--until` and `--where` flags, for the retry command that an error
+    /// suggests.
     flags: String,
-    /// The tables for which a report has shown a job of this request.
+    /// The tables for which a progress report has already shown this request's snapshot job.
     taken: Vec<Value>,
 }
 
@@ -162,8 +165,10 @@ impl Request {
         }
     }
 
-    /// Returns true if an entry cannot be that of an earlier job. A later job replaces the entry of
-    /// this request's, or the job itself.
+    /// Returns true if a table's entry in the progress report belongs to this snapshot request or a
+    /// later one.
+    ///
+    /// A later request counts because its job can replace the job or the entry of this request.
     fn is_own_or_later(&self, entry: &Value) -> bool {
         let table = &entry["table"];
         let may_be_earlier = !items(&self.earlier["pending_requests"]).is_empty()
@@ -267,7 +272,8 @@ mod tests {
         json!({"pending_requests": pending, "tables": tables.iter().map(entry).collect::<Value>()})
     }
 
-    /// Returns request 2 for table `a`.
+    /// Returns a snapshot request with id 2 for table `a`. `earlier` is the progress report from
+    /// before the request.
     fn request(earlier: Value) -> Request {
         let accepted = json!({"request": "2", "tables": ["a"]});
         Request { accepted, earlier, flags: String::new(), taken: Vec::new() }

@@ -15,7 +15,8 @@ use crate::units;
 
 const PATH: &str = "/highwater/v1/overview";
 
-/// Longer names are truncated in the table, so that they do not widen every row.
+/// Maximum width of a name in the status table. Longer names are truncated, so that they do not
+/// widen every row.
 const NAME_WIDTH: usize = 48;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -113,8 +114,9 @@ fn disk(log: &Value) -> String {
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
 
-/// Formats the error, urgent source retention, stale tables and warnings of a connector, stream or
-/// the log. Returns `None` if there are none.
+/// Formats the problems of a connector, a stream or the log. Returns `None` if there are none.
+///
+/// Problems are errors, warnings, stale tables, and too much log retained in the source database.
 fn problem(subject: &str, part: &Value) -> Option<String> {
     let (error, hold) = (&part["error"], &part["hold"]);
     let mut lines = Vec::new();

@@ -47,9 +47,11 @@ fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret { "********" } else { value }
 }
 
-/// Fails with `code` if properties need manual translation or the new connector would reject the
-/// result. Problems with values given by reference are ignored, because references cannot be
-/// resolved here.
+/// Fails with `code` if a property needs manual translation, or if `refused` lists a problem in the
+/// translated configuration.
+///
+/// Problems with `${provider:key}` values are ignored, because this command cannot resolve such
+/// references.
 pub(crate) fn complete(
     code: &str,
     new: &Translation,

@@ -30,9 +30,10 @@ fn output(arguments: &[String]) -> Output {
     if json { Output::Json } else { Output::Text }
 }
 
-/// Converts clap's error text into a usage error. The message is clap's problem and hints. The
-/// remedy is `--help` for the command in clap's usage line, or else for the command in the
-/// arguments.
+/// Converts clap's error text into a usage error whose remedy is to run `--help`.
+///
+/// The remedy names the subcommand from clap's usage line. Without a usage line, it names the
+/// subcommand from `arguments`.
 fn failure(text: &str, arguments: &[String]) -> CliError {
     let words = arguments.iter().skip(1).map(String::as_str);
     let given = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");

@@ -24,7 +24,7 @@ use crate::units::grouped;
 
 const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
 
-/// Longer values of a key are truncated in text output.
+/// Maximum width of a key column's value in text output. Longer values are truncated.
 const MAX_VALUE_WIDTH: usize = 100;
 
 pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), CliError> {
@@ -117,8 +117,10 @@ async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Res
     Ok(())
 }
 
-/// Returns the sinks that read only `trail` and write to `target`. A host can have several names, so
-/// the sink that `highwater replicate` creates for `source` needs only the database's name to match.
+/// Returns the sinks that read only the topic `trail` and write to the database `target`.
+///
+/// For the sink named `SOURCE-sink`, which `highwater replicate` creates, only the database name is
+/// compared, because a host can have several names.
 fn sinks_into<'a>(
     connectors: &'a Value,
     source: &str,
@@ -260,7 +262,8 @@ fn text(reports: &[TableReport]) -> String {
     sections.join("\n\n")
 }
 
-/// Returns the section about one table, if there is anything to add to its row.
+/// Formats the details of one table's comparison, such as missing columns and differing keys.
+/// Returns `None` if there are none.
 fn details(report: &TableReport) -> Option<String> {
     let mut lines = Vec::new();
     lines.extend(report.is_missing.then(|| ("missing", format!("table {}", safe(&report.target)))));

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::metrics_reference::Metric;
 
-/// Labels that a scrape adds.
+/// Labels that Prometheus adds to every series when it scrapes.
 const OF_THE_SCRAPE: [&str; 2] = ["job", "instance"];
 
 /// Suffixes of a histogram's series names.

@@ -37,7 +37,8 @@ pub(super) struct Group {
     pub(super) text: String,
 }
 
-/// Joins the names that have the same text, in the order in which the texts first appear.
+/// Groups configuration key names by their description, in the order in which the descriptions
+/// first appear.
 pub(super) fn group_names<'a>(entries: impl IntoIterator<Item = (&'a str, String)>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for (name, text) in entries {
@@ -68,7 +69,8 @@ fn default(key: &ConfigKey) -> String {
     key.default.map_or_else(|| "required".to_owned(), literal)
 }
 
-/// Returns the documentation without a range or unit that the name and the values already show.
+/// Returns a configuration key's description for the reference table. Removes units and ranges that
+/// the key's name or the values column already shows.
 fn description(key: &ConfigKey) -> String {
     let mut text = key.documentation.replace('|', "\\|");
     if key.name.ends_with(".ms") || key.name.ends_with("_ms") {

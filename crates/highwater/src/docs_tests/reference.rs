@@ -168,7 +168,8 @@ fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Igno
     );
 }
 
-/// Fills in the tables of the database sources. A key that they define alike is listed once.
+/// Writes the database sources' key tables into the reference page. A key that the sources define
+/// identically is listed once.
 fn with_database_sources(page: &str) -> String {
     let postgres = implemented(
         highwater_postgres::PostgresConnector::new().config().keys(),

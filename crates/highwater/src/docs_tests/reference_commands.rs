@@ -18,20 +18,21 @@ stream, topic or user that the command works on.
 
 ";
 
-/// A repeated description with more words than this becomes a reference to its first use.
+/// Maximum number of words in a help text that the reference repeats. A longer text is replaced
+/// with a pointer to its first use.
 const MAX_REPEATED_WORDS: usize = 4;
 
 /// Descriptions of arguments that only repeat the usage line.
 const OBVIOUS: [&str; 4] =
     ["The connector name", "The stream name", "The topic name", "The user name"];
 
-/// The start of a description under its option or argument.
+/// The line break and indentation that precede an option's description in `--help` output.
 const INDENT: &str = "\n          ";
 
-/// The page so far.
+/// The command-line reference page while it is being generated.
 struct Reference {
     text: String,
-    /// The command under which each option with its description, or each note, was first printed.
+    /// The first command that printed each help paragraph, keyed by the option and its description.
     first_use: HashMap<String, String>,
 }
 
@@ -58,7 +59,8 @@ impl Reference {
         }
     }
 
-    /// Replaces a long description or note that an earlier command also has.
+    /// Replaces a long help paragraph with a pointer to the earlier command that has the same
+    /// paragraph.
     fn abbreviate(&mut self, paragraph: &str, command: &str) -> String {
         let (head, description) = paragraph.split_once(INDENT).unwrap_or(("", paragraph));
         let option = head.lines().last().unwrap_or_default().trim();
@@ -77,7 +79,8 @@ impl Reference {
     }
 }
 
-/// Removes a first argument whose description is obvious, and its heading if no other follows.
+/// Removes the first argument from a help text if its description is in [`OBVIOUS`]. Also removes
+/// the `Arguments:` heading if no argument remains.
 fn without_obvious_arguments(help: &str) -> String {
     let Some((before, arguments)) = help.split_once("\n\nArguments:\n") else {
         return help.to_owned();

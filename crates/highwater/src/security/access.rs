@@ -46,8 +46,8 @@ pub(crate) fn describe_metrics() {
 /// The identity of an admitted request.
 pub(crate) struct Admitted {
     pub(crate) pass: Session,
-    /// The user to name when the request is forwarded. Set only if the request has no
-    /// `Authorization` header.
+    /// The user name to pass on if this request is forwarded to another server. Set only if the
+    /// request has no `Authorization` header.
     pub(crate) caller: Option<Caller>,
 }
 
@@ -155,7 +155,7 @@ pub(crate) struct AccessRequest {
     path: String,
     asked: RequiredAccess,
     pub(crate) authorization: Option<HeaderValue>,
-    /// The session of the console user for whom this request is made. It can be trusted because it
+    /// The console user's session, if the web console makes this request. It is trusted because it
     /// comes from the request's extensions, which a client cannot set.
     visitor: Option<Session>,
     /// The header that names the user for whom another server forwards the request.
@@ -339,8 +339,8 @@ impl HttpAccess {
     }
 }
 
-/// Returns the user of a request that has no `Authorization` header. A forwarding worker cannot
-/// pass on the connection's identity, so it needs the name.
+/// Returns the user name to pass on if the request is forwarded, because a client certificate
+/// cannot be forwarded. Returns `None` if the request has an `Authorization` header.
 fn caller(who: Principal, request: &AccessRequest) -> Option<Caller> {
     match who {
         Principal::User(name) if request.authorization.is_none() => Some(Caller(name.to_string())),

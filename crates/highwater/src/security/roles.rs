@@ -11,7 +11,8 @@ use highwater_access::{Operation, Resource, Session};
 pub(crate) enum RequiredAccess {
     /// No authentication is required.
     Nothing,
-    /// A login. The handler checks the grants, because the path does not name the resource.
+    /// Any authenticated user may send the request. The handler checks the grants, because the path
+    /// does not name the resource.
     Login,
     /// Permission for this operation on this resource.
     Right(Operation, Target),
@@ -47,14 +48,14 @@ impl Target {
     }
 }
 
-/// Returns whether a user sees the row data in errors. One message can quote any table, so no grant on a
-/// single topic or table is enough.
+/// Returns whether a user may see row keys and values that error messages quote. A grant on one
+/// topic or table is not enough, because a message can quote any table.
 pub(crate) fn sees_row_data(pass: &Session) -> bool {
     pass.sight().is_none()
 }
 
-/// Placeholder for a resource name that only the body contains. Such a request needs a grant on all
-/// resources of its kind.
+/// Placeholder for a resource name that is in the request body instead of the path. Such a request
+/// needs a grant on all resources of that type.
 pub(super) const ANY: &str = "*";
 
 /// Splits a path into its decoded segments. A final slash is ignored.
@@ -132,9 +133,11 @@ fn stream(method: &Method, name: &str, upgrade: bool) -> (Operation, Target) {
     (operation, Target::Stream(name.to_owned()))
 }
 
-/// Returns the operation for a route below `/connectors/NAME`. Pausing, resuming, stopping and
-/// restarting need `Alter`. Changing the configuration or offsets is for administrators, because
-/// these decide what is read, from where, with which password, and what is skipped.
+/// Returns the operation that a route below `/connectors/NAME` needs permission for. Pausing,
+/// resuming, stopping and restarting need `Alter`.
+///
+/// Only administrators may change the configuration or offsets, because those control the data
+/// source, its credentials and which changes are skipped.
 fn connector(method: &Method, rest: &[&str], looks: bool) -> Operation {
     match rest {
         ["config"] if looks => Operation::DescribeConfigs,

@@ -15,7 +15,8 @@ pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of sessions per user. A further login ends the user's oldest session.
 const MAX_PER_USER: usize = 20;
 
-/// The sessions of this server. They hold no password, and a restart ends them.
+/// The login sessions of the web console. They contain no passwords, and a server restart ends
+/// them.
 pub(crate) struct Sessions {
     open: Mutex<HashMap<String, (Session, Instant)>>,
     form_key: hmac::Key,
@@ -47,7 +48,8 @@ impl Sessions {
         Some(secret)
     }
 
-    /// Returns a session's login, unless the session, the user or the credential has ended.
+    /// Returns the login of the console session with this secret. Returns `None` if the session is
+    /// unknown or expired, or if its user or credential was removed.
     pub(crate) fn find(&self, secret: &str, now: Instant) -> Option<Session> {
         let (pass, ends) = self.open.lock().get(secret)?.clone();
         (ends > now && pass.holds()).then_some(pass)

@@ -1,4 +1,5 @@
-//! Single-use tickets, with which a browser opens a stream. It cannot send a login header there.
+//! Single-use tickets that authenticate a browser's WebSocket to a stream. Browsers cannot set an
+//! `Authorization` header on a WebSocket.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

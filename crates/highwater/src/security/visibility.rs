@@ -1,7 +1,9 @@
-//! Removes from a response what the route of the single resource would refuse (rule A1). No I/O.
+//! Removes from HTTP responses the resources and configurations that the user may not see (rule
+//! A1). No I/O.
 //!
-//! `roles` admits a request by its path. A list needs only a grant on the cluster, and a connector's
-//! description includes its configuration, so their contents need a second check.
+//! `roles` authorizes a request by its path alone. A list route needs only a grant on the cluster,
+//! and a connector's description includes its configuration. These responses therefore need a
+//! second check.
 
 use axum::http::Method;
 use highwater_access::{Operation, Resource, Session, is_internal};
@@ -13,7 +15,7 @@ use super::roles::{ANY, segments};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Listing {
     Connectors,
-    /// The description or the tasks of this connector.
+    /// A response with the description or the task list of the named connector.
     Connector(String),
     StreamConfigurations,
     StreamStatuses,
@@ -27,8 +29,8 @@ pub(crate) fn sees_all_parts(pass: &Session) -> bool {
     [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
 }
 
-/// Returns true if the user may describe the resource. Internal topics always pass, because their
-/// names and sizes count as information about the cluster.
+/// Returns true if the user may describe the resource. Always true for an internal topic, whose
+/// name and size count as information about the cluster.
 fn describes(pass: &Session, resource: Resource<'_>) -> bool {
     matches!(resource, Resource::Topic(name) if is_internal(name))
         || pass.allows(Operation::Describe, resource)
@@ -132,7 +134,8 @@ fn filter_connectors(document: &mut Value, pass: &Session) {
     }
 }
 
-/// Empties the `config` of a description or of each task. Kafka Connect's clients require the field.
+/// Empties the `config` field of a connector or its tasks, unless the user may read the connector's
+/// configuration. The field remains because Kafka Connect clients require it.
 fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
     if let Value::Array(tasks) = document {
         tasks.iter_mut().for_each(|task| hide_configs(task, connector, pass));
@@ -143,8 +146,10 @@ fn hide_configs(document: &mut Value, connector: &str, pass: &Session) {
     }
 }
 
-/// Removes the details that a stream's status does not also show, unless the user may read the
-/// stream's configuration. The error of an unreadable stream is kept.
+/// Reduces a stream's `details` to its source and quality of service, unless the user may read the
+/// stream's configuration.
+///
+/// A stream with the status `unreadable` keeps its details, which contain the error.
 fn hide_stream_details(item: &mut Value, pass: &Session) {
     let is_open = item["status"] == "unreadable"
         || pass.allows(Operation::DescribeConfigs, Resource::Stream(text(&item["name"])));

@@ -1,4 +1,5 @@
-//! Reports a full log to the doctor, the overview and the worker, in the same words.
+//! Builds the one error with which the doctor, the overview and the worker report that the log is
+//! out of space.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const FEW_INODES: u64 = 8;
 const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \
      a topic with `highwater topic delete TOPIC --yes`";
 
-/// Keeps the worker informed of whether the log is full, for as long as it is polled.
+/// Checks the log's disk use periodically, and tells the worker whether the log is full.
 pub(super) async fn follow(log: Log, worker: Worker) {
     loop {
         let log = log.clone();

@@ -36,7 +36,8 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     ]
 }
 
-/// Returns `plugins` and the HTTP sink, which needs a setting that [`Plugins`] does not receive.
+/// Returns the connectors from `plugins`, plus the HTTP sink. The HTTP sink is added here because
+/// it needs `worker.allowed_urls`, which a [`Plugins`] function does not receive.
 pub(crate) fn configured(plugins: Plugins, settings: &Settings) -> Vec<Plugin> {
     let mut all = plugins(settings.allowed_paths());
     all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));

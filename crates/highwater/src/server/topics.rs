@@ -242,7 +242,8 @@ async fn tables(State(topics): State<Arc<Topics>>, Path(name): Path<String>) -> 
     tables.map(|tables| Json(json!({ "tables": tables }))).map_err(failed).into_response()
 }
 
-/// Summarizes the newest description of each table, apart from dropped tables and former names.
+/// Returns a summary of each table's newest schema record in a connector's schema topic. Omits
+/// dropped tables and the old names of renamed tables.
 async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value>, CliError> {
     let mut tables = BTreeMap::<String, TableDescription>::new();
     let mut names_by_id = BTreeMap::<String, String>::new();

@@ -66,7 +66,8 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// Returns the keys that name the cluster.
+/// Returns the definitions of `kafka.bootstrap` and `kafka.config`, which select an external Kafka
+/// cluster.
 pub(crate) fn cluster_keys() -> Vec<ConfigKey> {
     let key =
         |name, importance, what| ConfigKey::new(name, KeyType::String, Some(""), importance, what);

@@ -89,9 +89,10 @@ impl Settings {
         AllowedPaths::new(ALLOWED_PATHS, self.allowed_paths.clone())
     }
 
-    /// Returns the HOST:PORT at which clients reach the HTTP listener bound to `address`. Ignores
-    /// `http.advertise` for a loopback listener without TLS, because it then names a proxy in front
-    /// of the server.
+    /// Returns the `HOST:PORT` at which clients reach the HTTP listener bound to `address`.
+    ///
+    /// For a loopback listener without TLS, `http.advertise` is ignored, because it then names a
+    /// proxy in front of the server.
     pub(crate) fn reached_at(&self, address: SocketAddr) -> String {
         let is_before = !address.ip().is_loopback() || self.http_security.is_secure();
         match self.http_advertise.as_ref().filter(|_| is_before) {
@@ -571,8 +572,8 @@ fn invalid(what: &str) -> CliError {
         .remedy("correct the setting (docs/reference/configuration.md lists every key), then validate it with `highwater server --check`")
 }
 
-/// Rejects a non-loopback listener unless it is `allowed`, and a wildcard address without an
-/// advertised one (rules A2 and L9).
+/// Checks a listener's address (rules A2 and L9). A non-loopback address requires `allowed`. A
+/// wildcard address also requires an advertised address.
 fn check_listener(
     flag: &str,
     address: SocketAddr,

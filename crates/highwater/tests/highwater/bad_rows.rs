@@ -1,4 +1,5 @@
-//! A row that stops a PostgreSQL source: who sees its key, and the commands that its error prints.
+//! Tests of a row that stops a PostgreSQL source. They check which users see the row's key, and run
+//! the commands that the error suggests.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Output, Stdio};
@@ -76,7 +77,8 @@ impl Pipeline {
         command[..command.find([';', '\n']).unwrap()].to_owned()
     }
 
-    /// Returns the keys of the rows and the texts of the gaps in the trail's stream, up to the row `last`.
+    /// Reads the trail's stream up to the row with id `last`. Returns the id of each row and the
+    /// message of each gap record.
     fn stream(&self, last: &str) -> Vec<String> {
         self.admin("highwater stream create s --trail shop");
         let mut tail = highwater(&["stream", "tail", "s", "--begin=earliest", "--output=json"]);

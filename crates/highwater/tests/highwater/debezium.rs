@@ -12,7 +12,8 @@ use crate::process::{Server, text};
 
 const EXACTLY_ONCE: &str = "worker.exactly_once_source_support = \"enabled\"";
 
-/// Returns a connector file for a database, whose name is also the connector's and the topic prefix.
+/// Writes a Debezium connector file for the database `name`, and returns its path. `name` is also
+/// the connector name, slot name and topic prefix.
 fn file(dir: &TempDir, name: &str, keys: &Value) -> String {
     let mut config = json!({
         "name": name,

@@ -27,7 +27,7 @@ const TOPICS: [&str; 3] = ["one", "two", "three"];
 /// Record values by topic and offset.
 type Records = BTreeMap<(&'static str, i64), Bytes>;
 
-/// Starts a server on a simulated disk that ignores the calls named in `ignored`.
+/// Starts a server on a simulated disk. The disk ignores the system calls named in `ignored`.
 fn start(disk: &Disk, ignored: &str) -> Result<HighwaterServer, String> {
     let mut command =
         highwater(&["server", "--kafka-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]);

@@ -71,8 +71,8 @@ fn append(path: &Path, numbers: std::ops::Range<usize>) {
     file.write_all(text.as_bytes()).unwrap();
 }
 
-/// Asserts that no line from 0 to `end` is missing, and that the lines form at most `lives`
-/// consecutive runs.
+/// Asserts that `lines` contains every line number below `end`. The sequence may restart from an
+/// earlier number, but must have at most `lives` consecutive runs.
 fn judge(lines: &[usize], end: usize, lives: usize) {
     let mut seen = 0;
     for line in lines {
@@ -342,7 +342,8 @@ fn piped(dir: &Path, sink: serde_json::Value) -> Server {
     server
 }
 
-/// A stopped static member and a killed member both stay in the group until their session expires.
+/// Checks that a sink's offsets cannot be changed while its consumer group has members. A stopped
+/// static member and a killed member remain until their sessions expire.
 #[test]
 fn sink_offset_change_is_rejected_while_its_group_has_members() {
     const OFFSETS: &str = "/connectors/out/offsets";

@@ -84,7 +84,8 @@ impl Guarded {
         Self::start_with(&[])
     }
 
-    /// Also creates users with these grants and no role.
+    /// Starts the server with one user per role, plus the users in `granted`, which have grants but
+    /// no role.
     fn start_with(granted: &[(&str, &[&str])]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::in_file(folder.path(), "ca.pem");

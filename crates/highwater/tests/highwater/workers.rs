@@ -1,6 +1,8 @@
-//! Several servers on one Apache Kafka cluster share connectors. One is killed, and another is
-//! suspended for longer than its session timeout. No line may be lost, and no stored offset may go
-//! back. Only lines that no stored offset covered may repeat, and with exactly-once none may.
+//! Failover tests of several servers that share connectors on one Apache Kafka cluster.
+//!
+//! One server is killed, and another is suspended for longer than its session timeout. No line may
+//! be lost, and no stored offset may move backwards. Only lines after the last stored offset may be
+//! repeated. With exactly-once delivery, no line may be repeated.
 
 // suite: part=apache full
 

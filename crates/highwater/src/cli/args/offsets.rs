@@ -82,8 +82,11 @@ pub(crate) struct SetOffset {
 }
 
 impl SetOffset {
-    /// Separates the count in `--allow-skip COUNT` from the fields. The parser cannot, because a field or
-    /// the name may follow the bare flag.
+    /// Splits the positional arguments into `FIELD=VALUE` pairs and the count of `--allow-skip
+    /// COUNT`.
+    ///
+    /// clap cannot do this, because the count is optional, so the word after the flag may also be a
+    /// field or the connector name.
     pub(crate) fn fields_and_count(&self) -> Result<(Vec<String>, Option<&str>), CliError> {
         let mut count = self.allow_skip.as_deref().filter(|it| !it.is_empty());
         let mut fields = Vec::new();
@@ -98,7 +101,8 @@ impl SetOffset {
         Ok((fields, count))
     }
 
-    /// Returns the target in the notation of the plan request.
+    /// Builds the target of an offset move from `--to`, `--scn` or the field arguments, as the text
+    /// that the server's plan route accepts.
     pub(crate) fn target(&self, fields: &[String]) -> Result<String, CliError> {
         let removed = self.remove.iter().map(|field| format!("{field}=null"));
         Ok(match (&self.to, self.to_scn.scn) {

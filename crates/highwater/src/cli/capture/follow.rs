@@ -48,8 +48,10 @@ pub(super) async fn run(
     }
 }
 
-/// Watches the connector, and returns its error once it fails. Without this watch, a failure would
-/// look like an idle database. `printed` holds the current warnings that the user has seen.
+/// Polls the connector, prints its new warnings, and returns its error once it fails. Otherwise a
+/// failure would look like an idle database.
+///
+/// `printed` contains the current warnings that the user has already seen.
 pub(crate) async fn supervise(api: &Api, name: &str, printed: &mut HashSet<String>) -> CliError {
     let watch = Watch::new(api, name);
     loop {

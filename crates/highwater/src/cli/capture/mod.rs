@@ -22,7 +22,7 @@ use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
 use plan::{PASSWORD, Plan, Request, TABLES};
 
-/// Codes of the findings that mean that a listed table would not be captured.
+/// Error codes of the database checks that report that a requested table would not be captured.
 const TABLE_CODES: [&str; 6] = [
     "MYSQL_TABLE_MISSING",
     "PG_TABLE_MISSING",
@@ -59,8 +59,11 @@ pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|it| !it.is_empty())
 }
 
-/// Runs `work` with the server at `--url`, or with one in the foreground if that is allowed and the
-/// default address has none. `work` also receives the answer to `GET /`, and whether the server is its own.
+/// Runs `work` against the server at `--url`. If `foreground` is given and nothing listens at the
+/// default address or `--http-listen`, starts a server in this process first.
+///
+/// `work` receives the API client, the response to `GET /`, and whether the server runs in this
+/// process.
 pub(super) async fn with_server(
     cli: &Cli,
     foreground: Option<&ForegroundArguments>,
@@ -233,7 +236,8 @@ pub(super) async fn checked_config(
     }
 }
 
-/// Returns the keys that `config` changes. The stored password is masked, so it is left out.
+/// Returns the keys whose values in `config` differ from those in `stored`. The key named
+/// `password` is skipped, because the server masks its stored value.
 pub(super) fn changed_keys<'a>(config: &'a Value, stored: &Value, password: &str) -> Vec<&'a str> {
     let keys = config.as_object().into_iter().flatten();
     let changed = keys.filter(|(key, value)| *key != password && stored[key] != **value);
@@ -318,7 +322,8 @@ async fn summary(
     )
 }
 
-/// Returns the flag with which a printed command reaches this server.
+/// Returns the `--url` flag to append to a suggested command, or an empty string if the server has
+/// the default URL.
 pub(super) fn url_flag(api: &Api) -> String {
     if api.url == DEFAULT_URL { String::new() } else { format!(" --url {}", shell_word(&api.url)) }
 }

@@ -1,4 +1,5 @@
-//! Decides on the connector that `highwater capture` or `highwater replicate` asks for. No I/O.
+//! Derives the source connector's configuration from the arguments of `highwater capture` or
+//! `highwater replicate`. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -39,9 +40,10 @@ pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) database: String,
     pub(crate) form: &'static dyn UrlForm,
-    /// The keys that the user gave. They override those of an existing connector.
+    /// The connector settings that the user gave. They override the settings of an existing
+    /// connector.
     pub(crate) given: Map<String, Value>,
-    /// The other keys of a new connector.
+    /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
     /// Whether the arguments select tables or databases, and so replace an earlier run's selection.
     has_selection: bool,
@@ -95,10 +97,12 @@ impl Plan {
         Ok(Self { name, database, form, given, defaults, has_selection })
     }
 
-    /// Returns the whole configuration, given that of an existing connector of this name.
+    /// Returns the connector's complete configuration. `stored` is the configuration of an existing
+    /// connector with the same name.
     ///
     /// # Errors
-    /// If that connector captures another database. Its position would mean nothing in this one.
+    /// Fails if the existing connector captures another database, because its stored offset would
+    /// be meaningless in the requested database.
     pub(crate) fn config(&self, stored: Option<&Value>) -> Result<Map<String, Value>, CliError> {
         let defaults =
             self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
@@ -183,7 +187,8 @@ fn invalid_url(cause: &str, syntax: &str) -> CliError {
         .remedy(format!("write it as {syntax}"))
 }
 
-/// Converts a list of patterns back into the value of `--tables`.
+/// Converts the regular expressions of a connector's table include list back into the value of
+/// `--tables`.
 pub(crate) fn tables_of(list: &str) -> String {
     let (mut letters, mut tables) = (list.chars().peekable(), String::new());
     while let Some(letter) = letters.next() {

@@ -183,7 +183,8 @@ pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CliErr
     Ok(declaration)
 }
 
-/// Reads a connector file that is about to be run, and rejects ambiguities.
+/// Reads a connector file in order to run the connector. Fails if the file's contents are
+/// ambiguous.
 fn unambiguous(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
     let declaration = parse(file, unnamed)?;
     match declaration.ambiguities.as_slice() {

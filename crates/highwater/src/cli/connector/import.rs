@@ -140,7 +140,8 @@ fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(
         .remedy(format!("{remedy} --no-offset to start with a new snapshot")))
 }
 
-/// Returns the configuration for this server.
+/// Converts the Debezium connector's configuration into the configuration of the Highwater
+/// connector.
 fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, CliError> {
     let mut config = theirs.as_object().cloned().unwrap_or_default();
     let class = output::plain(&theirs["connector.class"]);
@@ -171,7 +172,8 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
     Ok(config)
 }
 
-/// Returns notes on what the import carries over and what it cannot.
+/// Returns messages that tell the user which parts of the Debezium connector are imported and which
+/// are not.
 fn notes(theirs: &Value, offsets: &Value, no_offset: bool) -> Vec<String> {
     let first = &offsets["offsets"][0]["offset"];
     let unnamed: Vec<_> = ["key.converter", "value.converter"]

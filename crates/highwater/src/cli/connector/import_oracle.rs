@@ -15,7 +15,8 @@ use crate::output;
 /// The class of Debezium's Oracle connector.
 pub(super) const CLASS: &str = "io.debezium.connector.oracle.OracleConnector";
 
-/// Returns the configuration for this server, and a note for each property whose meaning changes.
+/// Converts a Debezium Oracle configuration into Highwater's. Also returns a message for each
+/// property whose meaning changes.
 pub(super) fn translated(
     theirs: &Value,
     offsets: &Value,

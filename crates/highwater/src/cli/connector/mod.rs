@@ -58,7 +58,8 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
     }
 }
 
-/// Returns what to run after a failure whose cause may be in the source or in the configuration.
+/// Returns the commands to suggest after a connector fails: `restart` if the user fixes the source,
+/// and `update` if the user fixes the configuration.
 fn retry_commands(name: &str) -> String {
     let name = shell_word(name);
     format!(
@@ -102,7 +103,8 @@ async fn restart(
     watch.report((document, "restarted"), wait, &retry_commands(name)).await
 }
 
-/// Stops a connector and reports what its source retains in the meantime.
+/// Stops a connector, and reports the log that the source database keeps for it while it is
+/// stopped.
 async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
@@ -126,8 +128,8 @@ fn stopped(name: &str, status: &Value) -> String {
     }
 }
 
-/// Deletes a connector and reports what its source still retains, because no later status will show
-/// that.
+/// Deletes a connector, and reports the log that the source database still keeps for it. After the
+/// deletion, no status shows that information.
 async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}", segment(name));
     let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
@@ -164,11 +166,13 @@ async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// Maximum wait for the source to report what it retains.
+/// Maximum wait for a stopped connector's status to report the log that the source database keeps
+/// for it.
 const HOLD_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns what the source retains for a connector that was just stopped. Returns null for a sink,
-/// or if the source retains nothing or does not report in time.
+/// Waits for the report of the log that the source database keeps for a stopped connector.
+///
+/// Returns null for a sink, if the database keeps nothing, or on a timeout.
 pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     let until = Instant::now() + HOLD_REPORT_TIMEOUT;
     loop {
@@ -181,7 +185,8 @@ pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     }
 }
 
-/// Formats what the source retains, and the remedy, as a suffix for a message.
+/// Formats the report of the log that a source database keeps for a connector, and its remedy, as
+/// the suffix of a message.
 pub(crate) fn kept(hold: &Value) -> String {
     match (hold["says"].as_str(), hold["do"].as_str()) {
         (Some(says), Some(remedy)) => format!("; {says}\n  do    {remedy}"),

@@ -10,7 +10,8 @@ use crate::cli::args::Wait;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report, shell_word};
 
-/// Time for which a started task is still watched, because its first read can fail.
+/// Time that a task must stay `RUNNING` before the command reports success, because the task's
+/// first read can fail.
 const STABLE: Duration = Duration::from_millis(500);
 
 /// Time after which an unchanged status from another worker is accepted as current. Such a status
@@ -22,11 +23,11 @@ const REMOTE_DELAY: Duration = Duration::from_secs(3);
 pub(crate) struct Watch<'a> {
     api: &'a Api,
     name: &'a str,
-    /// The states of the connector and its tasks from before the change. The wait continues while
-    /// any of them still reports its old state.
+    /// The states that the connector and its tasks had before the command changed them. The command
+    /// waits until none of these states is reported any longer.
     stale: Vec<Value>,
     timeout: Duration,
-    /// Time for which a task that is being retried is watched.
+    /// Maximum wait for a task in the `RESTARTING` state to recover.
     retry_timeout: Duration,
 }
 
@@ -37,8 +38,11 @@ impl<'a> Watch<'a> {
         Self { api, name, stale: Vec::new(), timeout, retry_timeout }
     }
 
-    /// Returns a watch on an existing connector. Call it before the change. `is_restarted` receives
-    /// the connector's status and one of its parts, and selects the parts that the change restarts.
+    /// Records the states of an existing connector and its tasks, so that their restart can be
+    /// detected. Call it before changing the connector.
+    ///
+    /// `is_restarted` receives the whole status and the entry of the connector or of one task. It
+    /// returns true if the change restarts that connector or task.
     pub(crate) async fn before_change(
         api: &'a Api,
         name: &'a str,
@@ -60,7 +64,8 @@ impl<'a> Watch<'a> {
         self.api.get(&format!("/connectors/{}/status", segment(self.name))).await
     }
 
-    /// Waits until the tasks run, have failed or are not meant to run. Returns `None` on a timeout.
+    /// Waits until the connector's tasks run, fail, or are paused or stopped, and returns the
+    /// status. Returns `None` on a timeout.
     pub(crate) async fn settled(&self) -> Result<Option<Value>, CliError> {
         let (began, mut progress) = (Instant::now(), output::Progress::new());
         let (mut running, mut retrying) = (None, None);
@@ -92,8 +97,10 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Completes the report of a change. `retry` is the command to run once a failure's cause is
-    /// fixed. Without `--wait`, a failure is printed and the command still succeeds.
+    /// Waits for the tasks after a connector change, and builds the command's report. Without
+    /// `--wait`, a task failure is printed and the command still succeeds.
+    ///
+    /// `retry` is the command to suggest after a failure.
     pub(crate) async fn report(
         &self,
         (mut document, done): (Value, &str),

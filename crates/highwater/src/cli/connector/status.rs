@@ -94,7 +94,8 @@ fn standing(status: &Value) -> Vec<Fact> {
     facts
 }
 
-/// Names the first stale tables, or returns `None` if there are none. The warnings give the reasons.
+/// Lists the names of up to ten stale tables and the number of further ones. Returns `None` if no
+/// table is stale.
 pub(crate) fn stale_summary<'a>(stale: impl IntoIterator<Item = &'a Value>) -> Option<String> {
     const NAMED: usize = 10;
     let mut names =
@@ -126,8 +127,8 @@ fn task(task: &Value) -> Vec<Fact> {
     [fact(&format!("task {}", part("id")), stands)].into_iter().chain(error(task)).collect()
 }
 
-/// Returns the `code`, `kept` and remedy lines of a connector's or task's error. The activity line
-/// already has the message.
+/// Returns the output lines for a connector's or task's error: its code, the state that was
+/// preserved, and the remedy. The error message is printed on another line.
 fn error(part: &Value) -> Vec<Fact> {
     let error = part["highwater"]["error"].as_object();
     let given = |key: &str| Some(fact(key, output::plain(error?.get(key)?)));
@@ -152,7 +153,8 @@ fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
     all.iter().take(OFFSETS).map(position).chain(more.map(|more| fact("offset", more))).collect()
 }
 
-/// Returns the lines for what the source retains, with the remedy if that needs attention.
+/// Returns the output lines about the log that the source database keeps for the connector, with a
+/// remedy if the operator should act.
 fn holding(status: &Value) -> Vec<Fact> {
     let hold = held(status).unwrap_or(Value::Null);
     let remedy = pressing(status).map(|_| fact("do", output::plain(&hold["do"])));
@@ -163,8 +165,8 @@ pub(crate) fn is_sink(status: &Value) -> bool {
     status["type"] == "sink"
 }
 
-/// Returns the status's report of what the source retains, or `None` if the source has not been
-/// queried yet.
+/// Extracts from a connector's status the report of the log that the source database keeps for it.
+/// Returns `None` if the database has not been queried yet.
 pub(crate) fn held(status: &Value) -> Option<Value> {
     status["connector"]["highwater"].get("hold").cloned()
 }
@@ -202,8 +204,8 @@ fn part(status: &Value) -> &Value {
     telling(status)
 }
 
-/// Returns the description of what the source retains, if the task is not running or too much is
-/// retained.
+/// Describes the log that the source database keeps for the connector. Returns `None` unless the
+/// task is not running or the retained log is too large.
 fn pressing(status: &Value) -> Option<String> {
     let hold = held(status)?;
     let reads = telling(status)["state"] == "RUNNING";

@@ -6,8 +6,8 @@ use crate::cli::api::{Api, segment};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
 
-/// Prints the transactions report, together with the buffer statistics that only the running task
-/// has.
+/// Prints an Oracle source's transactions report, and adds the transaction buffer's statistics from
+/// the task's status.
 pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
     let path = format!("/connectors/{}", segment(name));
     let mut report = api.get(&format!("{path}/reports/transactions")).await?;
@@ -82,7 +82,7 @@ fn journal_text(report: &Value) -> String {
     output::facts(&facts) + &table(&members, &report["transactions"])
 }
 
-/// Describes what the next start would do with the journal.
+/// Describes what the connector would do with its transaction journal at its next start.
 fn start(report: &Value) -> String {
     if let Some(code) = report["damage"]["code"].as_str() {
         return format!("would stop with {code}");

@@ -1,4 +1,5 @@
-//! Waits for a source's barrier, and for a sink to reach it. `highwater verify` uses both too.
+//! Waits until a source connector has written all changes committed so far (a barrier), and until a
+//! sink has applied them. Also used by `highwater verify`.
 
 use std::time::{Duration, Instant};
 
@@ -15,12 +16,12 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum time for which the server may be unreachable, such as during a restart.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The error codes of a server that is starting, or whose group is changing.
+/// Error codes that are retried, because the server is starting or its worker group is rebalancing.
 const TRANSIENT: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
 
 pub(crate) const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
 
-/// Repeats requests that are safe to repeat while the server is unavailable.
+/// Retries an idempotent operation while the server is unavailable, for at most [`OUTAGE_TIMEOUT`].
 pub(crate) async fn through_outage<T>(
     mut request: impl AsyncFnMut() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
@@ -109,7 +110,7 @@ async fn has_confirmed(api: &Api, sink: &str, end: u64) -> Result<bool, CliError
     Ok(trail.is_drained && trail.offset >= end)
 }
 
-/// The end of a sink's trail.
+/// The end offset of the trail topic that a sink reads, and whether the sink has reached it.
 pub(super) struct TrailEnd {
     pub(super) offset: u64,
     /// Whether the sink has committed every record before the end.

@@ -17,16 +17,17 @@ const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 /// The table in which the sink stores its position.
 pub(super) const OFFSETS: &str = "highwater_offsets";
 
-/// The planned pipeline.
+/// The settings of the planned replication pipeline that the checks of the target database need.
 pub(super) struct Setup<'a> {
     /// The source connector's configuration.
     pub(super) config: &'a Value,
-    /// The source connector's previous configuration. Set only if the sink has already written the
-    /// tables that this configuration selects.
+    /// The source connector's previous configuration, which identifies the target tables that the
+    /// sink has already written. `None` if the sink has written none of them.
     pub(super) earlier: Option<&'a Value>,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
-    /// Whether the sink follows migrations, and writes the rows of partitions to their partitioned table.
+    /// Whether the sink has `schema.evolution=follow`. Such a sink applies schema changes, and
+    /// writes a partition's rows to the partitioned table.
     pub(super) follows: bool,
     pub(super) may_overwrite: bool,
 }
@@ -41,7 +42,8 @@ pub(crate) fn sink_place(config: &Value) -> Option<[String; 3]> {
     Some(Endpoint::new("target", &url, &|_| None).ok()?.place().map(str::to_owned))
 }
 
-/// Rejects a target whose changes this server already carries back to the source.
+/// Rejects a target database that this server already replicates to the source database, because
+/// changes would loop.
 pub(super) fn no_cycle(
     connectors: &Value,
     source: &Endpoint,
@@ -152,7 +154,8 @@ pub(super) async fn target(
     Ok(tables)
 }
 
-/// Returns the name of the topmost partitioned table that contains `table`, or else its own.
+/// Returns the name of the topmost partitioned table that contains `table`. If `table` is not a
+/// partition, returns the name of `table`.
 pub(super) fn root_of<'a>(table: &'a Listed, all: &[Listed]) -> &'a TableName {
     let is_root = |name: &&TableName| {
         all.iter().any(|other| other.ancestors.is_empty() && other.name == **name)
@@ -210,7 +213,8 @@ async fn is_writable(
         .remedy(format!("run this SQL in the target as an administrator, then {RETRY}\n{grants}")))
 }
 
-/// Returns the missing privileges and their object, as GRANT names them.
+/// Returns the PostgreSQL privileges that the user lacks to write or create a target table, in
+/// `GRANT` syntax. Returns `None` if none is missing.
 async fn postgres_lacks(
     target: &mut Database,
     table: &TableName,
@@ -242,8 +246,11 @@ async fn postgres_lacks(
     Ok((target.value(&sql).await? != "t").then_some(grant))
 }
 
-/// Returns the missing MySQL privileges, as [`postgres_lacks`] does for PostgreSQL. Probes by
-/// preparing statements, which checks privileges, including those granted through roles.
+/// Returns the MySQL privileges to grant if the user cannot write or create a target table, in
+/// `GRANT` syntax.
+///
+/// The check prepares statements without running them, so it also covers privileges granted through
+/// roles.
 async fn mysql_lacks(
     target: &mut Database,
     table: &TableName,

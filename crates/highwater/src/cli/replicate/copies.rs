@@ -1,4 +1,5 @@
-//! Checks the target once the sink's offset says that it has caught up, and refills what was dropped.
+//! Checks the target database's tables after the sink has caught up, and requests snapshots to
+//! refill dropped tables.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -27,17 +28,18 @@ const DROPPED: &str = "dropped";
 /// The `defect` value of a target table with a column whose values only a snapshot can supply.
 const UNFILLED: &str = "unfilled";
 
-/// Time allowed for a running sink to notice that its checkpoint is gone.
+/// Time allowed for a running sink to notice that its checkpoint is missing from the target
+/// database.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The state of the target.
+/// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TargetState {
     Complete,
     /// The target was restored, and the sink has yet to apply records again.
     Behind,
-    /// The target lacks a snapshot that was just requested, or a migration that was committed after
-    /// the last barrier. The caller must wait for another barrier and check again.
+    /// The target database still lacks a requested snapshot or a recent schema change. The caller
+    /// must wait for the pipeline to catch up again, and then repeat the check.
     Unsettled,
 }
 
@@ -45,7 +47,7 @@ pub(super) enum TargetState {
 struct Expected {
     table: String,
     is_missing: bool,
-    /// Whether the sink has listed it as written.
+    /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
     /// The reason why the target table differs from the source table, as recorded by the sink.
     defect: Option<String>,
@@ -63,7 +65,8 @@ pub(super) struct Copies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
-    /// The tables that were incomplete in the first check that found an incomplete table.
+    /// The target tables that were incomplete when a check first found any. Only these tables count
+    /// as incomplete in later checks.
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     lost_since: Option<Instant>,
@@ -85,8 +88,10 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Checks that the target has reached the sink's `offset` and has all expected tables. Requests
-    /// a snapshot, at most once, if tables or the checkpoint are lost.
+    /// Checks that the target database has reached the sink's `offset` and has all expected tables.
+    ///
+    /// If tables or the sink's checkpoint are missing, requests a snapshot. It does so at most
+    /// once.
     pub(super) async fn check(
         &mut self,
         api: &Api,
@@ -171,10 +176,11 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Removes from `incomplete` the tables that were not already incomplete before the last
-    /// barrier. Returns false if another barrier is needed to decide. The source's catalog shows
-    /// its current state, so a table that seems incomplete may only have been created or renamed
-    /// after the barrier.
+    /// Keeps in `incomplete` only the tables that an earlier check also found incomplete. Returns
+    /// false if this is the first such check, which must be repeated.
+    ///
+    /// A table can look incomplete once merely because it was created or renamed in the source
+    /// after the pipeline caught up.
     fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
         match &self.suspects {
             Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),
@@ -193,7 +199,8 @@ impl<'a> Copies<'a> {
         TargetState::Unsettled
     }
 
-    /// Lists the tables that the connector has described and still selects.
+    /// Lists the source tables that the target database should have: those that the connector has
+    /// published a schema for and still captures.
     async fn expected(
         &self,
         api: &Api,

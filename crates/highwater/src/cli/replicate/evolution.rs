@@ -23,7 +23,7 @@ pub(super) fn follows(sink: &Value) -> bool {
     is_set(sink, KEY, FOLLOW)
 }
 
-/// A pipeline's configurations, as they are stored and as the arguments change them.
+/// The stored and the requested connector configurations of a replication pipeline.
 pub(super) struct Pipeline<'a> {
     pub(super) source: &'a Value,
     pub(super) sink: &'a Value,
@@ -41,10 +41,10 @@ struct Support {
     source: bool,
 }
 
-/// The settings that the command adds.
+/// The schema evolution settings that `highwater replicate` adds to the source and sink connectors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Evolution {
-    /// Whether the sink gets [`FOLLOW`].
+    /// Whether to set `schema.evolution=follow` on the sink.
     pub(super) sets_sink: bool,
     /// The source's new value of [`FOLLOW_IDS_KEY`].
     pub(super) consumers_follow_ids: Option<bool>,

@@ -13,8 +13,8 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain, shell_word};
 use crate::record_text::printable;
 
-/// Waits for the target to catch up, for `--until-caught-up`. It waits for fixed positions, which
-/// are reached even if the source never stops changing.
+/// The wait of `--until-caught-up` for the target database. It waits for fixed log positions, so it
+/// ends even if the source database never stops changing.
 pub(super) struct Goal<'a> {
     source: &'a mut Endpoint,
     copies: Copies<'a>,

@@ -1,5 +1,5 @@
-//! Waits for a source connector on a server without barriers, by comparing its stored offset with
-//! the end of the database's log.
+//! Waits for a source connector to catch up, by comparing its stored offset with the end of the
+//! database's log. Used if the server does not support barrier requests.
 
 use highwater_verify::{Database, Engine};
 use serde_json::{Value, json};
@@ -35,7 +35,8 @@ async fn has_snapshot(api: &Api, name: &str) -> Result<bool, CliError> {
         || items(&report["tables"]).iter().any(is_open))
 }
 
-/// Returns the end of the source's log, as an LSN's halves, or a binary log's number and position.
+/// Returns the end of the source database's log. For PostgreSQL, this is the high and low half of
+/// the LSN. For MySQL, it is the binlog file number and position.
 async fn log_end(source: &mut Database) -> Result<(u64, u64), CliError> {
     let end = match source.engine {
         Engine::Postgres => {

@@ -1,8 +1,10 @@
-//! `highwater replicate`: a source connector, and a SQL sink on its trail. Uses `capture` and `endpoint`.
+//! `highwater replicate`: creates a source connector, and a SQL sink that reads the source's trail
+//! topic. Uses `capture` and `endpoint`.
 //!
-//! `checks` rejects an unsafe or unusable target, `evolution` chooses how migrations reach it, and
-//! `progress` follows the running pipeline. `goal` waits for the target: with `catch_up` or
-//! `log_position` for the connectors, and then with `copies` for the target's tables.
+//! `checks` rejects an unsafe or unusable target database. `evolution` chooses how schema changes
+//! are applied. `progress` reports on the running pipeline. `goal` waits until the target has
+//! caught up: `catch_up` or `log_position` waits for the connectors, and `copies` then checks the
+//! target tables.
 
 pub(super) mod catch_up;
 pub(super) mod checks;
@@ -39,7 +41,7 @@ use crate::server::Plugins;
 
 const SINK_URL: &str = "connection.url";
 const SINK_PASSWORD: &str = "connection.password";
-/// The sink's keys for the names of its tables, in their order of precedence.
+/// The sink settings that give the format of target table names, in order of precedence.
 const TABLE_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -137,7 +139,8 @@ fn has_snapshot_rows(source: &Value) -> bool {
     !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"))
 }
 
-/// Requests snapshots of those tables that the connector captures. It is an error if there is none.
+/// Requests snapshots of `tables`, and prints a warning for each table that the connector rejects.
+/// Fails if the connector rejects all of them.
 async fn request_snapshots(api: &Api, name: &str, tables: &[String]) -> Result<(), CliError> {
     let path = own_path(name, "/snapshots");
     let request = async |tables: &[String]| {
@@ -228,8 +231,8 @@ impl Pipeline<'_> {
         Ok(database)
     }
 
-    /// Checks both databases. Returns false without a check if the pipeline exists as requested and
-    /// its sink has neither failed nor been stopped.
+    /// Checks the source and target databases. Skips the checks and returns false if the pipeline
+    /// already exists as requested and its sink is not failed or stopped.
     async fn check(
         &mut self,
         api: &Api,
@@ -357,7 +360,8 @@ impl Pipeline<'_> {
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
     }
 
-    /// Requests a snapshot for a new sink, because retention may have deleted the first one.
+    /// Requests a new snapshot from an existing source connector to fill a new sink's target.
+    /// Retention may have deleted the initial snapshot's records.
     async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
         let name = &self.plan.name;
         output::note(&format!(

@@ -19,8 +19,8 @@ use crate::units::{self, grouped};
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Prints the progress: once if `is_once`, until `goal` is reached if that is given,
-/// and otherwise until a connector fails.
+/// Prints the pipeline's progress. With `is_once`, prints it once. Otherwise continues until `goal`
+/// is reached or a connector fails.
 pub(super) async fn show(
     api: &Api,
     format: Output,

@@ -14,7 +14,8 @@ use crate::cli::args::Objective;
 use crate::error::{CliError, Exit};
 use crate::output::{self, Report};
 
-/// The retention estimate. Unbounded values are infinite, and null in JSON.
+/// An estimate of how long a consumer can be offline, and of the retention that it needs. An
+/// unbounded value is infinity, which is null in JSON.
 #[derive(PartialEq, Debug, Serialize)]
 struct Plan {
     kept_seconds: f64,

@@ -287,8 +287,8 @@ async fn offsets(
 /// A partition index and the result of its offset lookup.
 type OffsetLookup = (i32, Result<Option<ListedOffset>, KafkaError>);
 
-/// Returns an error that names the partitions whose lookup failed. The other partitions have
-/// already been printed (KIP-734).
+/// Fails if the offset lookup of any partition failed, and names those partitions. Call it after
+/// printing the successful lookups (KIP-734).
 fn unanswered(found: &[OffsetLookup]) -> Result<(), CliError> {
     let failed =
         |(partition, found): &OffsetLookup| Some((*partition, found.as_ref().err()?.clone()));

@@ -12,7 +12,7 @@ async fn admit(http: &HttpAccess, request: &Request<Body>) -> Result<(), Denial>
 
 struct Bench {
     http: HttpAccess,
-    /// The token of `ops`.
+    /// The bearer token of the test user `ops`.
     token: String,
     _folder: tempfile::TempDir,
 }

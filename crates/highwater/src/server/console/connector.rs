@@ -23,7 +23,8 @@ pub(super) async fn show(visit: Visit) -> Page {
     render(&visit, tab, StatusCode::OK, Value::Null).await
 }
 
-/// Renders a tab. `outcome` has the `plan` or the `error` that a form has led to.
+/// Renders one tab of a connector's page. After a form submission, `outcome` contains the resulting
+/// `plan` or `error`.
 async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) -> Page {
     let parts = match tab {
         "status" => {
@@ -58,7 +59,8 @@ async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) ->
     Ok(visit.page_with(status, &format!("connector_{tab}.html"), &data))
 }
 
-/// Joins the described tables with their latest snapshots. Tables with a snapshot come first.
+/// Merges a connector's table list with each table's snapshot progress. Tables with an unfinished
+/// snapshot come first.
 fn tables(described: &Value, snapshots: &Value) -> Value {
     let mut tables = std::collections::BTreeMap::new();
     for table in items(&described["tables"]) {

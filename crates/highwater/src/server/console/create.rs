@@ -33,7 +33,7 @@ pub(super) async fn form(visit: Visit) -> Page {
     render(&visit, StatusCode::OK, Value::Null).await
 }
 
-/// Renders the form with what was typed, except for secrets.
+/// Renders the new-connector form, filled in with the submitted values except secrets.
 async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
     let definitions = visit.get(&plugin_path(visit)).await?;
     let field = |key: &Value| {
@@ -60,7 +60,8 @@ async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
     Ok(visit.page_with(status, "new_connector.html", &data))
 }
 
-/// Returns the configuration in the form, or the number of a line that is not `KEY=VALUE`.
+/// Builds a connector configuration from the form's fields. Fails with the line number if a line of
+/// the additional settings is not `KEY=VALUE`.
 fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
     let text = |name| visit::text(fields, name);
     let mut config = Map::new();

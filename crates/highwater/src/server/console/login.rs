@@ -19,7 +19,7 @@ pub(super) const PATH: &str = "/console/login";
 /// The session cookie of a request.
 pub(super) struct Cookie {
     name: String,
-    /// Empty if the request has no such cookie.
+    /// The session secret from the cookie. Empty if the request has no session cookie.
     pub(super) secret: String,
 }
 
@@ -54,7 +54,8 @@ fn destination(fields: &Map<String, Value>) -> &str {
     if next.starts_with(HOME) && next.bytes().all(|it| it.is_ascii_graphic()) { next } else { HOME }
 }
 
-/// Redirects to the login. `page` is the URL of a GET, and `None` for a form that was sent to `path`.
+/// Redirects an unauthenticated request to the login page. `page` is the URL to return to after a
+/// GET. For a form submission, `page` is `None` and `path` is the form's action.
 pub(super) fn required(page: Option<&str>, path: &str) -> Response {
     let query = match (page, path.rsplit_once('/')) {
         (Some(page), _) => format!("next={}", segment(page)),

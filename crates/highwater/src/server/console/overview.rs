@@ -24,7 +24,8 @@ pub(crate) struct SharedOverview([Mutex<Option<Rendered>>; 2]);
 /// Content, and the time at which it was rendered.
 type Rendered = (Instant, Arc<str>);
 
-/// Returns the route that lists everything that the visitor may see.
+/// Returns the path of the overview API to call for this user: the whole server's overview, or only
+/// the resources that the user has grants on.
 pub(super) fn route(visit: &Visit) -> &'static str {
     if sees_server(visit) { "/highwater/v1/overview" } else { "/highwater/v1/overview/granted" }
 }

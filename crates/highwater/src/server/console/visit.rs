@@ -22,7 +22,7 @@ pub(super) type Page = Result<Response, Failure>;
 /// A failed REST call. As a response, it is the error page.
 pub(super) struct Failure {
     pub(super) status: StatusCode,
-    /// The parts of the error (rule U3).
+    /// The error's code, message, preserved state and remedy, as JSON (rule U3).
     pub(super) error: Value,
     frame: Arc<Value>,
 }
@@ -109,7 +109,7 @@ impl FromRequest<Arc<Console>> for Visit {
 }
 
 impl Visit {
-    /// Returns a parameter of the path, or "".
+    /// Returns a parameter of the URL path, or an empty string if it is missing.
     pub(super) fn param(&self, name: &str) -> &str {
         text(&self.params, name)
     }
@@ -154,7 +154,8 @@ impl Visit {
         self.call(Method::GET, path, None).await
     }
 
-    /// Gets a part of a page that may be missing. A failure is returned as `{"failure": ERROR}`.
+    /// Sends a GET request for an optional section of a console page. Returns `{"failure": ERROR}`
+    /// on an error, so that the rest of the page still renders.
     pub(super) async fn get_part(&self, path: &str) -> Value {
         self.get(path).await.unwrap_or_else(|failure| json!({ "failure": failure.error }))
     }

@@ -28,7 +28,7 @@ pub(crate) struct Doctor {
     pub(crate) log: CheckedLog,
     pub(crate) worker: Worker,
     pub(crate) streams: Streams,
-    /// Flags and addresses of the listeners.
+    /// The command-line flag and the address of each listener to check.
     pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
 }
 
@@ -117,8 +117,8 @@ pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     })
 }
 
-/// Warns about an unprotected listener on a non-loopback address. The operator opted in (rule A2),
-/// but should not forget it.
+/// Returns a warning if a listener without both TLS and authentication is bound to a non-loopback
+/// address. The warning is a reminder, because the operator allowed this (rule A2).
 fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
     let open = !address.ip().is_loopback();
     open.then(|| {

@@ -13,10 +13,10 @@ use crate::security::Refusal;
 
 /// Maximum size of a body, in bytes. No configuration is larger.
 const LARGEST: usize = 1 << 20;
-/// Size in bytes below which a body needs no permit; the connection limit bounds their total. Also
-/// the size of one permit.
+/// Unit in which request bodies reserve memory from the shared budget, in bytes. A smaller body
+/// reserves nothing, because the connection limit bounds the total size of such bodies.
 const FREE: usize = 16 << 10;
-/// Memory budget for all larger bodies together, in bytes.
+/// Memory budget, in bytes, shared by all request bodies of at least [`FREE`] bytes.
 const MEMORY: usize = 32 << 20;
 /// Timeout for receiving a complete body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -60,7 +60,8 @@ pub(super) struct BrowserParameters {
 }
 
 impl BrowserParameters {
-    /// Removes the parameters from the request, so that no later message can quote the ticket.
+    /// Extracts the `ticket` and `refusal=close` query parameters and removes them from the
+    /// request's URL, so that no later message can quote the ticket.
     pub(super) fn take(request: &mut Request) -> Self {
         let mut taken = Self::default();
         let mut others = Vec::new();

@@ -163,7 +163,7 @@ struct Guard {
     allowed: Allowed,
     access: Arc<HttpAccess>,
     bodies: BodyBudget,
-    /// The time at which each code was last logged.
+    /// The time at which a rejected request was last logged, by error code.
     logged: Mutex<HashMap<&'static str, Instant>>,
 }
 

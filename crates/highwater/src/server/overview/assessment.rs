@@ -1,4 +1,5 @@
-//! Decides on one word and one sentence for a connector's state (rule U4). No I/O.
+//! Derives a connector's one-word state and a one-sentence explanation from its status (rule U4).
+//! No I/O.
 
 use highwater_worker::ConnectorSummary;
 use jiff::Timestamp;
@@ -9,11 +10,11 @@ use super::history::Trend;
 use crate::output::items;
 use crate::units;
 
-/// Time after its last record for which a connector counts as moving, in milliseconds.
+/// Time without a delivered record after which a running connector counts as idle, in milliseconds.
 const RECENT_MS: i64 = 15_000;
 
-/// Pause after which a lagging source counts as caught up, in milliseconds. A source with a backlog
-/// delivers continuously.
+/// Time without a delivered record after which a source's high lag is considered outdated, in
+/// milliseconds. A source that has a backlog delivers continuously.
 const BUSY_MS: i64 = 4_000;
 
 /// Lag at which a connector counts as behind, in seconds.
@@ -24,11 +25,11 @@ const BEHIND_SECONDS: f64 = 10.0;
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
     Failed,
-    /// The log accepts nothing, or a sink's target has stalled.
+    /// The log rejects writes, or a sink's target has stalled.
     Blocked,
     /// A task is starting, is retried after an error, or waits for its target.
     Waiting,
-    /// The lag is high and is not known to shrink.
+    /// The connector's lag is high, and there is no evidence that it is shrinking.
     Behind,
     Stopped,
     Paused,
@@ -37,7 +38,7 @@ pub(super) enum State {
     CatchingUp,
     Moving,
     Idle,
-    /// All tasks run on other servers, which know the details.
+    /// All tasks run on other servers, so this server has no metrics for them.
     Remote,
 }
 
@@ -54,7 +55,8 @@ pub(super) struct ConnectorAssessment {
     pub(super) state: State,
     pub(super) sentence: String,
     pub(super) since: Option<String>,
-    /// The `code`, `what`, `kept` and `do` of the cause, or null.
+    /// The error that caused the state, as JSON with `code`, `what`, `kept` and `do`. Null if there
+    /// is no error.
     pub(super) error: Value,
 }
 
@@ -79,7 +81,8 @@ pub(super) fn facts<'a>(
     tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
 }
 
-/// Returns the time of a sink's last skip, if its target has taken no record since then or recently.
+/// Returns the time at which a sink last skipped a record, in Unix milliseconds. Returns `None` if
+/// the sink has written a record since then, or within [`RECENT_MS`].
 fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64> {
     let is_followed = |skipped: &i64| {
         let from = (*skipped).min(now.as_millisecond() - RECENT_MS);
@@ -88,7 +91,8 @@ fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64>
     connector.last_skipped_ms.filter(|skipped| !is_followed(skipped))
 }
 
-/// Describes a sink that skips its records, which is not progress (rule U7).
+/// Returns the assessment of a sink that skips bad records and delivers none. Skipping does not
+/// count as progress (rule U7).
 fn skipping(
     connector: &ConnectorSummary,
     task: &Value,
@@ -139,7 +143,8 @@ pub(super) fn decide(
     }
 }
 
-/// Returns the state of a task or connector that is not simply running.
+/// Returns the state of a connector or task that is failed, stopped, paused, blocked or waiting.
+/// Returns `None` if it runs normally.
 fn trouble(part: &Value) -> Option<State> {
     let own = &part["highwater"];
     match part["state"].as_str()? {

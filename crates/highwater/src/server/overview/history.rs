@@ -45,7 +45,7 @@ impl Sample {
 pub(super) struct Trend {
     /// Records per second.
     pub(super) rate: Option<f64>,
-    /// Seconds of lag gained per second.
+    /// The rate at which the lag grows, in seconds per second. Negative if the lag shrinks.
     pub(super) lag_slope: Option<f64>,
 }
 
@@ -57,7 +57,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Starts the history of a new connector, whose records were all delivered since the last sample.
+    /// Creates a new connector's history with one empty sample, dated one interval ago. The first
+    /// rate then counts all records delivered so far.
     pub(super) fn new(now: Timestamp) -> Self {
         let at = now.checked_sub(INTERVAL).unwrap_or(now);
         let samples = [Sample { at, records: None, lag_seconds: None }].into();
@@ -69,7 +70,8 @@ impl History {
         self.samples.push_front(sample);
     }
 
-    /// Records `change` unless its `state` and `code` are those of the last one.
+    /// Appends a connector state change to the history, unless the previous entry has the same
+    /// `state` and error `code`.
     pub(super) fn note(&mut self, change: Value) {
         let is_same = |last: &Value| ["state", "code"].iter().all(|key| last[key] == change[key]);
         if !self.changes.front().is_some_and(is_same) {

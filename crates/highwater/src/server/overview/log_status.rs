@@ -15,15 +15,16 @@ use crate::server::full_log;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The source of the overview's `log`.
+/// The provider of the overview's `log` field: the embedded log or an external Kafka cluster.
 pub(super) enum LogStatus {
     Embedded(Log),
-    /// The last result of a probe in the background, so that an overview never waits for Kafka.
+    /// The latest status of an external Kafka cluster. A background task updates it, so that an
+    /// overview request never waits for Kafka.
     Kafka(Arc<Mutex<Value>>),
 }
 
 impl LogStatus {
-    /// Starts probing a cluster through a topic that the server needs.
+    /// Starts a background task that checks a Kafka cluster's availability by querying `topic`.
     pub(super) fn of_kafka(bootstrap: &Bootstrap, topic: &str) -> Self {
         let status = Arc::new(Mutex::new(json!({ "bootstrap": bootstrap.to_string() })));
         tokio::spawn(probe(Cluster::new(bootstrap), topic.to_owned(), Arc::downgrade(&status)));

@@ -112,7 +112,8 @@ impl Loggers for LogLevels {
     }
 }
 
-/// Builds the filter. A directive for a moved module also applies to its present path.
+/// Builds the log filter from `directives`. A directive that names a module's path from an earlier
+/// release also applies to the module's current path.
 pub(crate) fn env_filter(directives: &str) -> EnvFilter {
     let moved = directives.split(',').filter_map(|directive| {
         MOVED.iter().find_map(|(old, new)| Some(format!("{new}{}", directive.strip_prefix(old)?)))

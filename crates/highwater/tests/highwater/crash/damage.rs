@@ -71,8 +71,8 @@ pub fn is_noticed(ledger: &Ledger, ending: &Ending) {
     }
 }
 
-/// Corrupts an entry in the middle of an offset index, and asserts that the comparison detects it.
-/// Startup trusts such an entry, although no batch begins at its position.
+/// Corrupts an entry in the middle of an offset index, and asserts that the comparison with a
+/// rebuilt index detects it. Log startup does not detect this corruption.
 pub fn of_an_index_is_noticed(data: &Path) {
     let index = data.join("plain-0/00000000000000000000.index");
     let mut content = fs::read(&index).unwrap();

@@ -109,8 +109,8 @@ struct Aborted {
     last_stable: i64,
 }
 
-/// Returns true if each entry of the transaction index matches the transaction's remaining records,
-/// or covers a wider range.
+/// Returns true if each entry of an aborted-transaction index covers at least the offsets of the
+/// transaction's records that remain after compaction.
 fn covers_what_is_left(
     path: &Path,
     found: &[u8],

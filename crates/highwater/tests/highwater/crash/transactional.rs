@@ -70,10 +70,13 @@ impl Producer {
         self.send(place, &record, Tag::In { name, number });
     }
 
-    /// Aborts the transaction, or leaves that to the next producer with this id. librdkafka 2.12
-    /// cannot always abort. A record in flight when the connection closed waits for its timeout.
-    /// After an unanswered `AddPartitionsToTxn`, the client ends a transaction that the coordinator
-    /// never saw, which Apache Kafka also rejects.
+    /// Aborts the transaction. If the abort fails, the next producer with this transactional id
+    /// aborts it.
+    ///
+    /// librdkafka 2.12 cannot abort in two cases. If a record was in flight when the connection
+    /// closed, the client waits for that record's timeout. If `AddPartitionsToTxn` got no response,
+    /// the client ends a transaction that the coordinator never saw, which Apache Kafka also
+    /// rejects.
     pub fn abort(&self, load: &Load, name: Name) -> OperationResult {
         self.flush();
         let verdict = settle(load, "abort", || self.inner.abort_transaction(WAIT_TIMEOUT));

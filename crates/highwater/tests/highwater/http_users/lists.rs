@@ -1,4 +1,5 @@
-//! A list shows no more than the routes of its items, for each role and for single grants.
+//! Tests that list routes show a user only the resources that the user may also fetch individually,
+//! for each role and for single grants.
 
 use highwater_testkit::Deadline;
 use serde_json::json;
@@ -21,7 +22,8 @@ const GRANTED: [(&str, &[&str]); 4] = [
     ("outsider", &["describe connector connector-2", "describe stream stream-2"]),
 ];
 
-/// Every route that reports on several resources, or on more than its own permission covers.
+/// Every route whose response covers several resources, or contains data that needs a further
+/// permission.
 const LISTS: &[&str] = &[
     "/connectors",
     "/connectors/",
@@ -57,8 +59,8 @@ const DETAILS: &[&str] = &[
     "/console/streams/stream-#",
 ];
 
-/// Test cases, each with a text to look for, the route of one resource that decides whether a user
-/// may see the text, and a list route that must then show it.
+/// Test cases as `[text, permission route, list route]`. The list route must show the text exactly
+/// when the user may call the permission route.
 const TEXTS: [[&str; 3]; 5] = [
     ["connector-#", "/connectors/connector-#/status", "/connectors"],
     ["setting-#", "/connectors/connector-#/config", "/connectors?expand=info"],
