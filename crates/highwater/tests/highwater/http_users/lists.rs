@@ -59,8 +59,8 @@ const DETAILS: &[&str] = &[
     "/console/streams/stream-#",
 ];
 
-/// Test cases as `[text, permission route, list route]`. The list route must show the text exactly
-/// when the user may call the permission route.
+/// Test cases as `[text, reference route, list route]`. The list route must show the text to a user
+/// exactly when the reference route does.
 const TEXTS: [[&str; 3]; 5] = [
     ["connector-#", "/connectors/connector-#/status", "/connectors"],
     ["setting-#", "/connectors/connector-#/config", "/connectors?expand=info"],
