@@ -103,8 +103,10 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Finishes delivering a transaction. Emits the internal records that were deferred meanwhile,
-    /// and adds a heartbeat if no Kafka transaction may end after the last record.
+    /// Finishes delivering a source transaction, and emits the internal records that were deferred
+    /// during the delivery.
+    ///
+    /// If the last record does not allow a Kafka transaction to end, adds a heartbeat record.
     fn end_delivery(&mut self) {
         for record in self.deferred.take().unwrap_or_default() {
             let position = self.safe();

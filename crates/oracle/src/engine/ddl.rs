@@ -14,7 +14,7 @@ use crate::schema::{Ddl, DdlClass, Effect, LastDdl, LayoutVersion, classify};
 use crate::snapshot::SnapshotMode;
 use crate::{Code, Cursor, Marks, OracleError, RedoRow, TableLayout, TableName};
 
-/// The contents of a DDL record.
+/// The SQL text and schema change that are published for a DDL statement.
 struct Announcement {
     sql: String,
     is_inferred: bool,
@@ -37,7 +37,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Keeps the columns hidden of tables whose rows arrive under a new name before the rename does.
+    /// Keeps a renamed table's excluded and masked columns hidden when its rows appear under the
+    /// new name before the RENAME statement is mined.
     pub(super) fn follow_objects(&mut self) {
         for version in self.layouts.follow_objects(self.miner.objects().table_numbers()) {
             self.delivery.forget(&version.table);
@@ -48,9 +49,11 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Reads a table's layout from the dictionary and emits its description immediately. Waiting is
-    /// unsafe: if the table's first row and a DDL both occur while no task runs, the dictionary no
-    /// longer has that layout.
+    /// Reads a table's layout from the data dictionary, and emits the table's description
+    /// immediately.
+    ///
+    /// Waiting for the table's first row would be unsafe. If that row and a later DDL statement
+    /// occur while no task runs, the dictionary no longer has the row's layout.
     pub(super) fn meet(
         &mut self,
         table: &TableName,
@@ -94,7 +97,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Stores a version's description unless it is stored, and warns about its hidden columns.
+    /// Emits the description of a table version unless it is already stored. Also warns about
+    /// columns that are no longer excluded, and about hidden columns.
     fn describe(&mut self, version: &LayoutVersion, position: &RecordPosition) {
         let name = (&Arc::new(version.table.clone()), version.number);
         self.delivery.describe(name, &self.layouts, position, &mut self.records);
@@ -106,9 +110,11 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Switches a table to the dictionary layout that was waiting for its DDL to be mined, if there
-    /// is one. `LAST_DDL_TIME` maps to an SCN only within some seconds, so a DDL that seemed to be
-    /// ahead may precede a position that was moved forward.
+    /// Switches a table to the layout read from the data dictionary, if that layout was waiting for
+    /// its DDL statement to be mined.
+    ///
+    /// The statement may never be mined. `LAST_DDL_TIME` maps to an SCN only within some seconds,
+    /// so the statement may lie before a position that was moved forward.
     pub(super) fn adopt_layout(&mut self, table: &TableName) -> Result<(), Stopped> {
         let Some((layout, _)) = self.pending_layouts.remove(table) else { return Ok(()) };
         let resume = Cursor { scn: self.miner.cursor().scn, marks: Marks::None };
@@ -116,8 +122,8 @@ impl<O: RecordOutput> Engine<O> {
         self.begin_layout(layout, LastDdl::LongAgo, &resume, &position)
     }
 
-    /// Switches tables to their dictionary layouts if the cursor has reached the SCN by which their
-    /// DDL was expected.
+    /// Switches tables to their layouts from the data dictionary once mining has reached the SCN by
+    /// which their DDL statements should have appeared.
     pub(super) fn adopt_overdue_layouts(&mut self) -> Result<(), Stopped> {
         let overdue =
             self.pending_layouts.iter().filter(|(_, (_, due))| *due <= self.miner.cursor().scn);
@@ -125,8 +131,8 @@ impl<O: RecordOutput> Engine<O> {
         overdue.iter().try_for_each(|table| self.adopt_layout(table))
     }
 
-    /// Returns true if the stored version differs from a layout only in invisible columns, which
-    /// version 0.1.0 did not store.
+    /// Returns true if a table's stored layout differs from `layout` only in invisible columns,
+    /// which Highwater 0.1.0 did not store.
     fn lacks_only_invisible(&mut self, layout: &TableLayout) -> Result<bool, Stopped> {
         let stored = self.layouts.current(&layout.name).filter(|it| it.columns != layout.columns);
         let Some(stored) = stored.cloned() else { return Ok(false) };
@@ -190,8 +196,10 @@ impl<O: RecordOutput> Engine<O> {
         Ok(self.progress.skip(&commit, 1)? == Skip::Whole)
     }
 
-    /// Fails if a renamed table's earlier rows were not mined. Objects are looked up by their
-    /// current names, so a table that had already lost its captured name was not in the query.
+    /// Fails if a table was renamed and its rows from before the rename were not mined.
+    ///
+    /// Captured objects are looked up by their current names. A table that already had an
+    /// uncaptured name at the lookup was therefore missing from the LogMiner query.
     fn check_was_read(&self, rename: &RedoRow, table: &TableName) -> Result<(), OracleError> {
         let was_read = rule!("objects.renamed", self.miner.objects().holds(rename.object) => true);
         if was_read || self.was_acknowledged(rename)? {
@@ -264,7 +272,9 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Reads a table again, or warns, if consumers cannot tell which column has which values (rule R7).
+    /// Handles a table version in which consumers cannot tell which values belong to which column
+    /// (rule R7). Queues a snapshot of the table if the settings allow one, and otherwise logs a
+    /// warning.
     fn repair_unproven(&mut self, row: &RedoRow, version: &LayoutVersion) -> Result<(), Stopped> {
         if !version.identity.is_unproven || self.was_acknowledged(row)? {
             return Ok(());
@@ -279,7 +289,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Returns the contents of a statement's record. `before` is the version that the statement found.
+    /// Returns the SQL text and schema change to publish for a DDL statement. `before` is the
+    /// table's version before the statement.
     fn announcement(
         &mut self,
         ddl: &Ddl<'_>,

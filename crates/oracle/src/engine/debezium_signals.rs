@@ -15,7 +15,8 @@ use crate::{Change, LobValue, TableName, Verb};
 const MAX_QUEUED: usize = 32;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Handles a record of the signal topic. `None` is a record for another connector.
+    /// Handles a record of Debezium's signal topic. `value` is `None` if the record is addressed to
+    /// another connector.
     pub(crate) fn debezium_signal(&mut self, offset: u64, value: Option<&[u8]>) {
         if let Some(value) = value {
             self.handle_debezium_signal(Signal::of_record(value));
@@ -33,7 +34,8 @@ impl<O: RecordOutput> Engine<O> {
         is_named(signals) || within.is_some_and(|(_, name)| is_named(name))
     }
 
-    /// Returns the signal in a change that inserts a row into the signal table.
+    /// Returns the Debezium signal that a change carries, if the change inserts a row into the
+    /// signal table.
     pub(super) fn signal_in(&self, change: &Change) -> Option<Signal> {
         if change.verb != Verb::Insert || !self.is_signal_table(&change.table) {
             return None;

@@ -13,8 +13,8 @@ use crate::schema::Layouts;
 use crate::statement::{Columns, Literal, Quoting, WrittenColumn, read_lob, read_row};
 use crate::{Change, Image, LobColumn, LobValue, OracleError, TableName};
 
-/// Replacement for SQL that cannot be parsed. It is unparsable too, so it causes an error if its
-/// transaction commits.
+/// Placeholder text that replaces redo SQL that cannot be parsed. The placeholder cannot be parsed
+/// either, so it causes an error if its transaction commits.
 const WITHHELD: &str = "(withheld)";
 
 /// The captured columns by name. A column has a hash function if only the hash of its values may be
@@ -34,7 +34,7 @@ impl ColumnRedactor {
         Self { filter, quoting, captured: HashMap::new() }
     }
 
-    /// Forgets the captured columns of a table's versions.
+    /// Removes the cached lists of captured columns for all versions of a table.
     pub(super) fn forget(&mut self, table: &TableName) {
         self.captured.retain(|(known, _), _| **known != *table);
     }

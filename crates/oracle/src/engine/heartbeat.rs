@@ -6,7 +6,8 @@ use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Heartbeat, HeartbeatReason};
 
-/// Interval at which a position is offered for storage while nothing is delivered (rule P1).
+/// Interval at which the engine offers its current position to be stored as the offset while it
+/// delivers no records (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<O: RecordOutput> Engine<O> {

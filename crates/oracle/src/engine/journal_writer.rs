@@ -11,13 +11,14 @@ use crate::transaction::journal::load::StoredPosition as _;
 use crate::transaction::journal::record::JournalRecord;
 use crate::{Code, OracleError, RedoPoint, Scn, TransactionKey};
 
-/// Maximum number of transactions in the journal topic. There is a limit because every offset lists
-/// them all. A restart rereads any further transactions from the redo, as it does short ones.
+/// Maximum number of transactions in the journal topic. The number is limited because every offset
+/// lists all of them. Further transactions are not journaled, so a restart reads them from the redo
+/// again.
 const MOST_JOURNALED: usize = 1_024;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Copies long-running transactions to the journal topic, and deletes from it those whose end
-    /// is covered by a stored position.
+    /// Copies long-running transactions to the journal topic. Also deletes the journal chunks of
+    /// ended transactions once a stored position records their end.
     pub(super) fn keep_journal(&mut self) -> Result<(), Stopped> {
         self.remove_ended()?;
         let now = Instant::now();

@@ -17,8 +17,8 @@ use crate::{
 const GONE: [Option<u32>; 2] = [Some(904), Some(942)];
 
 impl<O: RecordOutput> Engine<O> {
-    /// Fills in the large objects that a change lacks. Those that cannot be read remain marked as
-    /// having no value.
+    /// Reads from the table the large object values that a change lacks. Values that cannot be read
+    /// remain marked as unavailable.
     pub(super) fn reselect(&mut self, change: &mut Change, commit: Scn) -> Result<(), Stopped> {
         let version = self.layouts.numbered(&change.table, change.table_version)?.clone();
         let is_shown = |column: &&ColumnLayout| {
@@ -93,7 +93,8 @@ fn key(
     (!key.is_empty()).then_some(key)
 }
 
-/// Returns the row if exactly one matches and it is still readable at the requested SCN.
+/// Runs a table read and returns its only row. Returns `None` unless exactly one row matches, or if
+/// the table can no longer be read as of the requested SCN.
 fn the_row(
     session: &mut dyn Session,
     read: &TableRead<'_>,

@@ -92,8 +92,8 @@ impl<O: RecordOutput> Engine<O> {
         self.add_all(key, whole)
     }
 
-    /// Processes the row that ends a statement on large objects and has no values of its own. Returns false if
-    /// no such statement is open.
+    /// Processes a redo row that has no values and only marks the end of a statement that writes
+    /// large objects. Returns false if the transaction has no such unfinished statement.
     pub(super) fn end_statement(
         &mut self,
         key: TransactionKey,
@@ -142,7 +142,8 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-/// Parses a piece. Returns the column and row that it names, if any, and its edit.
+/// Parses a redo row that writes part of a large object. Returns the column and table row that the
+/// SQL names, if any, and the operation on the object.
 fn read_piece(
     operation: Operation,
     sql: &str,

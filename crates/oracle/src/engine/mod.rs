@@ -143,8 +143,8 @@ pub struct Engine<O> {
     /// A table that the data dictionary already shows as altered, and the SCN before which the DDL
     /// statement must appear in the redo.
     awaited_ddl: Option<(Arc<TableName>, Scn)>,
-    /// Table definitions from the data dictionary that differ from the version in use, each with
-    /// the SCN by which the DDL statement that explains the difference must appear in the redo.
+    /// Table definitions from the data dictionary that differ from the version in use. Each is
+    /// paired with the SCN by which the corresponding DDL statement must appear in the redo.
     pending_layouts: BTreeMap<TableName, (crate::TableLayout, Scn)>,
     progress: Progress,
     /// The last position known to be stored.
@@ -161,7 +161,8 @@ pub struct Engine<O> {
     /// Warnings about captured tables and settings, keyed by the subject of the warning.
     warnings: BTreeMap<String, String>,
     put: LastPut,
-    /// Time of the last delivered record or idle position.
+    /// Time at which the engine last delivered a record or, while idle, offered a position for
+    /// storage.
     said: Instant,
     backoff: Backoff,
     /// Time at which the database became unreachable. `None` while it is reachable.
@@ -186,7 +187,8 @@ type RecordPosition = Arc<dyn highwater_connector::Position>;
 type LastPut = Option<(RecordPosition, bool)>;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Reads any due snapshot chunks, then reads and applies one mining step.
+    /// Runs one iteration of the engine's loop: reads snapshot chunks if any are needed, then reads
+    /// and applies one mining step.
     ///
     /// After an error, the engine must be discarded, because the step may be partly applied. A new
     /// engine resumes from the stored position.

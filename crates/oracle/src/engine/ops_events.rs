@@ -28,7 +28,7 @@ impl<O: RecordOutput> Engine<O> {
         self.deferred.as_mut().unwrap_or(&mut self.records).push(record);
     }
 
-    /// Reports the changes that an operator's forward move skipped (rule P8).
+    /// Reports that an operator skipped changes by moving the offset forward (rule P8).
     pub(crate) fn report_gap(&mut self) -> Result<(), Stopped> {
         let Some(from) = self.progress.position().base.skipped_from else { return Ok(()) };
         let (to, position) = (self.progress.resume_scn(), self.safe());
@@ -59,11 +59,14 @@ impl<O: RecordOutput> Engine<O> {
         self.say(&OpsEvent::new(OpsKind::Startup, details));
     }
 
-    /// Writes the stop event as the last record. Complete pending transactions are flushed first,
-    /// and a partial one is dropped. The event carries the previous record's position.
+    /// Writes a stop event to the ops topic as the last record, if the engine stopped because of an
+    /// error.
+    ///
+    /// Pending records of complete transactions are flushed first, and those of a partial
+    /// transaction are dropped. The event carries the previous record's position.
     ///
     /// # Errors
-    /// Fails if the outlet is closed.
+    /// Fails if the output is closed.
     pub fn say_stop(&mut self, why: &Stopped) -> Result<(), Closed> {
         let Stopped::Failed(error) = why else { return Ok(()) };
         let whole = self.records.iter().rposition(|record| record.boundary);

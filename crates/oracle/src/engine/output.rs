@@ -11,8 +11,8 @@ use thiserror::Error;
 #[error("the task was stopped")]
 pub struct Closed;
 
-/// The destination of the engine's records, which receives them in order. It blocks when full, so
-/// that the engine never runs ahead of storage.
+/// The destination that receives the engine's records in order. It blocks when full, so that the
+/// engine does not produce records faster than they are stored.
 pub trait RecordOutput {
     /// Drains `records`, starting with the first.
     ///

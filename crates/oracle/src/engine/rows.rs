@@ -103,9 +103,11 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Returns true if a redo row without SQL is part of the preceding change to the same table
-    /// row. That is the case if both are in the same redo record, or if the row ends a statement on
-    /// an XML column. Any other row without SQL may hide a change, and is an error if its
-    /// transaction commits.
+    /// row.
+    ///
+    /// This is the case if the redo row is in the same redo record as that change, or ends a
+    /// statement on an XML column. Any other row without SQL may hide a change, and causes an error
+    /// if its transaction commits.
     fn absorb(&mut self, key: TransactionKey, change: &Change) -> Result<bool, Stopped> {
         let Change { at, table, row_id, .. } = change;
         let record = |at: RedoPoint| at.address.map(|address| RedoAddress { ssn: 0, ..address });

@@ -38,7 +38,8 @@ impl<O: RecordOutput> Engine<O> {
         ]
     }
 
-    /// Sets the read positions of both signal topics, after a topic was first seen or was replaced.
+    /// Sets the read positions in the connector's own signal topic and in Debezium's. Called after
+    /// one of the topics was first seen or was replaced.
     pub(crate) fn set_signal_topics(&mut self, [own, debezium]: [SignalTopic; 2]) {
         let base = self.progress.base();
         (base.signal_topic, base.signal_offset) = (own.id, own.handled);
@@ -103,8 +104,10 @@ impl<O: RecordOutput> Engine<O> {
         Ok(Ok(done))
     }
 
-    /// Requests a snapshot. If another snapshot is running, a request without a predicate is queued
-    /// instead of rejected, because an operator who skipped missing redo relies on it.
+    /// Requests a snapshot of the named tables.
+    ///
+    /// If another snapshot is running, a request without a predicate is queued instead of rejected.
+    /// An operator who skipped missing redo relies on that snapshot being taken.
     fn ask_for(&mut self, names: &[String], predicate: Option<String>) -> Result<Outcome, Stopped> {
         let tables: Vec<_> = match names.iter().map(|name| self.captured_as(name)).collect() {
             Ok(tables) => tables,

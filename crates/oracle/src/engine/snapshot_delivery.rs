@@ -26,7 +26,8 @@ impl highwater_connector::Position for AfterRow {
 }
 
 impl<O: RecordOutput> Engine<O> {
-    /// Delivers the snapshot chunks that are due, and returns true if there were any.
+    /// Delivers the snapshot chunks whose SCN mining has reached, and returns true if there were
+    /// any. In snapshot-only mode, chunks do not wait for mining.
     pub(super) fn join_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;
         let reached = is_streaming.then_some(self.miner.cursor().scn);

@@ -158,8 +158,8 @@ impl<O: RecordOutput> Engine<O> {
             || self.with_override(table, None).is_some()
     }
 
-    /// Adds the row filter that Debezium's settings define for a table's first snapshot to the
-    /// condition `own`.
+    /// Combines the SQL condition `own` with the row filter that Debezium's settings define for a
+    /// table's first snapshot.
     fn with_override(&self, table: &TableName, own: Option<String>) -> Option<String> {
         let output = &self.settings.output;
         let [long, short] = output.debezium_names(table);
@@ -169,8 +169,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Handles a failed chunk read. Unless retries are exhausted, a later turn reads the chunk
-    /// again at a later SCN.
+    /// Handles a failed read of a snapshot chunk. Unless retries are exhausted, a later iteration
+    /// of the engine's loop reads the chunk again at a later SCN.
     fn failed(&mut self, table: &TableName, error: &SessionError) -> Result<(), Stopped> {
         use ErrorClass::{OutOfMemory, SnapshotTooOld, TableChanged, Timeout, Transient, Unknown};
         let has_predicate = self.snapshots.progress.condition().is_some();
@@ -200,8 +200,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Returns true if a DDL may still arrive that explains why the dictionary's table differs from
-    /// the mined layout.
+    /// Returns true if mining may still reach the DDL statement that explains why a table's
+    /// definition in the data dictionary differs from the layout in use.
     fn awaits_ddl(&mut self, table: &TableName, until: Scn) -> bool {
         let awaited = &mut self.awaited_ddl;
         awaited.take_if(|(other, _)| **other != *table);
@@ -209,8 +209,8 @@ impl<O: RecordOutput> Engine<O> {
         self.settings.snapshot.mode != SnapshotMode::Only && self.miner.cursor().scn <= *by
     }
 
-    /// Updates the snapshot for a DDL on a table. An ALTER may have moved rows, which invalidates
-    /// progress by ROWID.
+    /// Updates the running snapshot after a DDL statement on a table. An ALTER may have moved rows,
+    /// so snapshot progress that is tracked by ROWID is discarded if `may_move_rows` is true.
     pub(super) fn snapshot_ddl(&mut self, table: &TableName, may_move_rows: bool) {
         self.awaited_ddl.take_if(|(awaited, _)| **awaited == *table);
         if rule!("snapshot.moved", may_move_rows => false) && self.snapshots.progress.is_running() {
@@ -277,9 +277,10 @@ impl<O: RecordOutput> Engine<O> {
     }
 }
 
-/// Returns the columns that order a table's snapshot chunks; empty for ROWID order. The configured
-/// record key is not used: it need not be unique, so rows with the same key as the last row of a
-/// chunk could be skipped.
+/// Returns the columns by which a table's snapshot is ordered, or an empty list for ROWID order.
+///
+/// The configured record key is not used, because it need not be unique. Rows with the same key as
+/// the last row of a chunk could then be skipped.
 fn order_of(layout: &TableLayout) -> Vec<ColumnLayout> {
     let unique = layout.unique_indexes.iter().map(|index| &index.columns);
     let column = |name: &String| {

@@ -121,9 +121,11 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Returns the starting position. Call it before the engine reads any redo.
     ///
-    /// On a first start, it must be stored before mining begins. Otherwise a restart would be a
-    /// first start again and lose the changes in between. The position has the previous generation,
-    /// so it does not validate chunks that an earlier run left in the journal.
+    /// On a first start, the position must be stored before mining begins. Otherwise a restart
+    /// would be a first start again and lose the changes in between.
+    ///
+    /// The position has the previous run's journal generation. Storing it therefore does not make
+    /// leftover chunks in the journal topic valid.
     pub fn position(&self) -> SourceOffset {
         self.stored.write()
     }

@@ -39,8 +39,10 @@ struct Defect {
 }
 
 impl<O: RecordOutput> Engine<O> {
-    /// Checks all captured tables. Those that an earlier start has `described` only get a warning, so that
-    /// a stored configuration still starts (rule U5).
+    /// Checks that every captured table can be captured correctly.
+    ///
+    /// `described` lists the tables that an earlier run already captured. A defect in their redo
+    /// only causes a warning, so that a stored configuration still starts (rule U5).
     pub(super) fn check_tables(&mut self, described: &BTreeSet<TableName>) -> Result<(), Stopped> {
         for version in Vec::from_iter(self.captured().cloned()) {
             self.check_redo(&version, described.contains(&version.table))?;
@@ -172,8 +174,11 @@ impl<O: RecordOutput> Engine<O> {
             && self.settings.output.on_decode_error != OnDecodeError::DeadLetter
     }
 
-    /// Checks that national text columns can be read, with a query for no rows. Only a session in
-    /// the table's container can tell. Other errors are left to the real read, which retries them.
+    /// Checks that a table's NCHAR, NVARCHAR2 and NCLOB columns can be read, by running a query
+    /// that returns no rows.
+    ///
+    /// Only a session in the table's container can determine this. Unrelated errors are ignored
+    /// here, because the real read retries them.
     fn check_national_text(&mut self, version: &LayoutVersion) -> Result<(), Stopped> {
         let table = &version.table;
         let (in_snapshot, reselects) = (

@@ -9,18 +9,19 @@ use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 /// that row has not been applied yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Unread {
-    /// Any thread. Used when the position has a single redo address that names no thread.
+    /// Every redo thread. Used when the position has a single redo address that names no thread.
     Any,
     /// The listed threads, in each of which the row at the cursor's redo address has not been
     /// applied yet.
     Threads(BTreeSet<RedoThread>),
 }
 
-/// The miner's cursor, with the threads whose marks are inclusive. A mark is the redo address that
-/// reading has reached in a thread. It is inclusive if the row at that address must still be read.
+/// The miner's cursor, and the redo threads in which the row at the cursor has not been applied
+/// yet.
 ///
-/// After a restart, the row at a mark must be read too. That row may arrive several steps later, so
-/// a mark stays inclusive until a row of its thread has been applied.
+/// For each thread, the cursor records the redo address that reading has reached (the mark). After
+/// a restart, the row at that address must be read again. The row may arrive several mining steps
+/// later, so queries include the address until a row of the thread has been applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advance {
     cursor: Cursor,
@@ -63,8 +64,10 @@ impl Advance {
         }
     }
 
-    /// Returns true if a row was already applied: it is at or before the cursor's redo address for
-    /// its thread, or below the cursor's SCN if the cursor has no address for that thread.
+    /// Returns true if a redo row was already applied.
+    ///
+    /// An applied row is at or before the cursor's redo address for the row's thread. If the cursor
+    /// has no address for that thread, an applied row is below the cursor's SCN.
     ///
     /// Returns false for a row without an address. Such rows only begin and end transactions, and
     /// applying them twice is harmless.
@@ -123,11 +126,11 @@ impl Advance {
         }
     }
 
-    /// Completes a step that was read up to `end`. Logs that end at or below `end` are finished, so
-    /// each thread's mark (the redo address reached) is raised to the start of its next log.
+    /// Advances the cursor after a mining step that read the redo up to SCN `end`.
     ///
-    /// Idle threads get a mark too. Without one, their rows would be selected by SCN, and a late
-    /// row would be lost.
+    /// Logs that end at or below `end` are finished, so the cursor's redo address in each thread
+    /// moves to the start of the thread's next log. Idle threads get an address too. Without one,
+    /// their rows would be selected by SCN, and a row that reaches the log late would be lost.
     pub fn complete(&mut self, end: Scn, logs: &[RedoLog]) {
         self.cursor.scn = self.cursor.scn.max(end);
         let threads: BTreeSet<_> = logs.iter().map(|log| log.thread).collect();
@@ -142,8 +145,10 @@ impl Advance {
         }
     }
 
-    /// Advances the cursor's redo address in a thread to the start of a log, where there is no row.
-    /// If the address is already beyond that point and its row is unread, the row is still read.
+    /// Advances the cursor's redo address in a thread to the start of the log with this sequence
+    /// number. No row has that address.
+    ///
+    /// If the cursor is already further ahead, an unread row at the cursor's address is still read.
     fn mark_log(&mut self, thread: RedoThread, sequence: u64) {
         let start = RedoAddress::start_of_log(sequence);
         let is_unread = self.unread == Unread::Any;

@@ -10,12 +10,14 @@ use super::logs::inventory::{self, InventoryRequest};
 use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
-/// Returns the logs needed to mine a step with a dictionary from the redo: from the newest
-/// dictionary build completed before the step up to the step's end. `listed` holds every log in the
-/// catalog.
+/// Returns the logs needed to mine an SCN range (a step) with a dictionary from the redo. `listed`
+/// contains every log in the catalog.
+///
+/// The result runs from the newest dictionary build that completed before the step to the end of
+/// the step.
 ///
 /// # Errors
-/// Fails with CDC-6001 if there is no such build, or a log between it and the step's end is
+/// Fails with CDC-6001 if there is no such build, or a log between the build and the step's end is
 /// missing.
 pub fn logs_with_dictionary(
     listed: &[RedoLog],
@@ -45,8 +47,9 @@ pub fn logs_with_dictionary(
     Ok(inventory.logs().filter(|log| log.first < plan.mined_until).cloned().collect())
 }
 
-/// Returns the first SCN of the newest build that was complete at `start` and whose first and last
-/// logs are readable. A build may span several logs of one thread.
+/// Returns the first SCN of the newest usable dictionary build in the redo. A build is usable if it
+/// was complete at `start` and its first and last logs are readable. A build may span several logs
+/// of one thread.
 fn newest_build(listed: &[RedoLog], start: Scn) -> Option<Scn> {
     let is_readable = |log: &&RedoLog| log.place == LogPlace::Archived { is_purged: false };
     let complete = listed.iter().filter(|log| log.ends_dictionary && log.next <= start);
@@ -72,8 +75,8 @@ fn unavailable(what: &str) -> OracleError {
     )
 }
 
-/// Returns CDC-6001 for `cdc.mining.mode=range`, in which the database selects the logs, so that
-/// logs that contain a dictionary cannot be added.
+/// Returns the CDC-6001 error for `cdc.mining.mode=range`. In that mode the database selects the
+/// logs, so the connector cannot add the logs that contain a dictionary.
 pub fn unavailable_in_range_mode() -> OracleError {
     unavailable(
         "a session in a pluggable database cannot read a dictionary from the redo logs (ORA-01371)",

@@ -26,14 +26,14 @@ pub(super) struct DroppedObjects {
     /// For each container, the SCN of the last DDL statement that may have removed an object from a
     /// captured table.
     last_captured: BTreeMap<u32, Scn>,
-    /// The objects that the scanned DDL statements name, each with whether any of its statements
-    /// concerns a captured table.
+    /// The objects that the scanned DDL statements name. The value is true if any statement on the
+    /// object concerns a captured table.
     named: BTreeMap<ObjectId, bool>,
     /// Containers in which an object that is now captured was created under the name of an
     /// uncaptured table.
     swapped: BTreeSet<u32>,
-    /// Captured tables that the dictionary shows as altered but that no scanned statement names,
-    /// each with the SCN range of the alteration.
+    /// Captured tables that the data dictionary shows as altered, although no scanned DDL statement
+    /// names them. The value is the SCN range in which the table was altered.
     pub(super) unexplained: BTreeMap<TableName, RangeInclusive<Scn>>,
 }
 

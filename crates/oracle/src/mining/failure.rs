@@ -13,8 +13,9 @@ pub enum MiningError {
     /// A fatal error that stops the task.
     #[error(transparent)]
     Stop(#[from] OracleError),
-    /// A database error. Outside the mining module its class is always [`ErrorClass::Transient`]:
-    /// reconnect with [`Backoff`](super::reconnect::Backoff) and continue.
+    /// A database error. Callers outside the mining module only see the class
+    /// [`ErrorClass::Transient`]. They should reconnect with [`Backoff`](super::reconnect::Backoff)
+    /// and continue.
     #[error(transparent)]
     Session(#[from] SessionError),
 }

@@ -16,8 +16,9 @@ use super::start_floor::StartFloor;
 pub struct FirstStart {
     /// The cursor at which mining begins.
     pub cursor: Cursor,
-    /// The start SCN, and the transactions open at that SCN whose earlier rows are still captured.
-    /// `None` if mining begins at the start SCN.
+    /// The SCN from which commits are captured, and the transactions that were open at that SCN.
+    /// The earlier rows of these transactions are captured too. `None` if mining begins at that
+    /// SCN.
     pub floor: Option<StartFloor>,
 }
 

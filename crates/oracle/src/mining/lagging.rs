@@ -6,11 +6,11 @@ use crate::model::row::{Operation, RedoRow};
 /// `STATUS` of a row whose SQL is not executable.
 const NOT_EXECUTABLE: u32 = 2;
 
-/// Returns true if a row names columns by position, as in `"COL 1"`, which means that the online
-/// catalog has a different layout.
+/// Returns true if a redo row's SQL names columns by position, as in `"COL 1"`. LogMiner does that
+/// when the table's current layout differs from the layout in the redo.
 ///
-/// Undo rows are not conclusive. Large object rows are checked, because they may be a step's only
-/// rows for their table.
+/// Undo rows are ignored, because they are not conclusive. Large object rows are checked, because
+/// they may be a mining step's only rows for their table.
 pub(super) fn is_lagging(row: &RedoRow) -> bool {
     let sql = row.sql_redo.as_deref().unwrap_or_default();
     let is_generic = || match row.operation {

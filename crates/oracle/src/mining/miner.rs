@@ -68,7 +68,8 @@ pub struct Miner {
     refresh: Option<RedoRow>,
     /// The step that must be reread with a dictionary from the redo.
     lagging: Option<Plan>,
-    /// The objects in the `lagging` step whose table is unknown.
+    /// The database objects whose table is unknown, in the mining step that must be reread with a
+    /// dictionary from the redo.
     unnamed: BTreeSet<ObjectId>,
     /// Whether the redo ahead of the cursor is being scanned for DDL statements, because no
     /// dictionary gives the table of the objects in `unnamed`.
@@ -255,8 +256,8 @@ impl Miner {
         Ok(())
     }
 
-    /// Updates the captured objects from a dictionary listing taken before SCN `asked`. `ddl` is
-    /// the DDL that prompted the lookup, if any.
+    /// Updates the captured objects from a listing of the data dictionary. `asked` is an SCN from
+    /// after the listing was read. `ddl` is the DDL row that prompted the listing, if any.
     pub fn take_objects(
         &mut self,
         (listed, asked): (Vec<TableObject>, Scn),
@@ -315,8 +316,8 @@ impl Miner {
         Ok(step)
     }
 
-    /// Builds the row query for a mining step. Rows that have no redo address and reach the log
-    /// late are selected by SCN, from the logs that the step reads anyway.
+    /// Builds the LogMiner row query for a mining step. Rows without a redo address are selected by
+    /// SCN. Such rows that reach the log late are found in the logs that the step reads anyway.
     fn query(&self, plan: &Plan) -> RowQuery {
         RowQuery {
             marks: self.at.row_marks(),
@@ -332,7 +333,8 @@ impl Miner {
         }
     }
 
-    /// Returns the only thread that may appear in the redo, or `None` if any may.
+    /// Returns the only redo thread that may appear in the redo, or `None` if all threads are
+    /// allowed.
     fn only_thread(&self) -> Option<RedoThread> {
         match self.settings.is_rac_enabled {
             true => None,

@@ -56,9 +56,11 @@ impl CapturedObjects {
         }
     }
 
-    /// Records that the dictionary lookup, made before SCN `asked`, may have missed objects of
-    /// captured tables that were created and dropped before it. Rows of unknown objects below that
-    /// SCN may then belong to captured tables.
+    /// Records that the last data dictionary lookup may have missed objects of captured tables. The
+    /// lookup was made before SCN `asked`.
+    ///
+    /// A lookup misses objects that were already dropped. Rows of unknown objects below `asked` may
+    /// therefore belong to captured tables.
     pub const fn may_have_missed(&mut self, asked: Scn) {
         self.asked = asked;
     }
@@ -120,8 +122,8 @@ impl CapturedObjects {
         self.tables.contains_key(&object)
     }
 
-    /// Returns true if a DDL may have added objects to a captured table. Creating or dropping an
-    /// uncaptured table, which is frequent, does not.
+    /// Returns true if a DDL statement may have added database objects to a captured table. Returns
+    /// false for the frequent case of creating or dropping an uncaptured table.
     pub fn may_gain_by(&self, ddl: &RedoRow) -> bool {
         let class = classify(ddl.sql_redo.as_deref().unwrap_or_default());
         let is_of_one_table = matches!(class, DdlClass::Create | DdlClass::Drop);
@@ -185,8 +187,9 @@ impl CapturedObjects {
         numbers
     }
 
-    /// Returns a row's table: that of its object, or else the one that the row names. Rows of a
-    /// segment that has since been dropped have no name.
+    /// Returns the table of a redo row. The table is looked up by the row's object ID, with the
+    /// table name in the row as a fallback. Rows of a segment that has since been dropped have no
+    /// table name.
     pub fn table_of(&self, row: &RedoRow) -> Option<Arc<TableName>> {
         self.tables.get(&row.object).cloned().or_else(|| named_table(row).map(Arc::new))
     }
@@ -203,7 +206,7 @@ impl CapturedObjects {
     }
 }
 
-/// Returns true if rows of this operation belong to a table's object.
+/// Returns true if redo rows with this operation refer to a database object of a table.
 pub(super) const fn is_of_table(operation: Operation) -> bool {
     (operation.is_content() && !matches!(operation, Operation::Ddl))
         || matches!(operation, Operation::LobLocator)

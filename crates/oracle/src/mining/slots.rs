@@ -40,9 +40,10 @@ impl Slots {
         }
     }
 
-    /// Assigns the next redo row to its transaction. Returns `None` if the row's transaction ID
-    /// lacks its sequence and the undo slot has no open transaction. Nothing of that transaction
-    /// was captured in that case.
+    /// Assigns the next redo row to its transaction.
+    ///
+    /// Returns `None` if the row's transaction ID lacks its sequence number and the row's undo slot
+    /// has no open transaction. No change of such a transaction was captured.
     pub fn resolve(&mut self, row: RedoRow) -> Option<StagedRow> {
         if rule!("xid.partial", row.transaction.xid.is_partial() => false) {
             return self.resolve_partial(row);

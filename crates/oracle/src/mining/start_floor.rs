@@ -16,15 +16,15 @@ use crate::{Scn, TransactionKey};
 pub struct StartFloor {
     /// First SCN whose commits are captured.
     pub scn: Scn,
-    /// SCN that was taken before the open transactions were listed.
+    /// The database's current SCN, read just before the open transactions were listed.
     pub open_scn: Scn,
-    /// Transactions that were listed as open.
+    /// The transactions that the database listed as open at the connector's first start.
     pub open: BTreeSet<TransactionKey>,
 }
 
 impl StartFloor {
-    /// Returns true if a row is kept. A DDL below the floor is dropped, because the dictionary read
-    /// at startup already reflects it.
+    /// Returns true if a redo row must be processed after a first start. A DDL row below the start
+    /// SCN is dropped, because the data dictionary read at startup already reflects it.
     pub fn keeps(&self, row: &RedoRow) -> bool {
         let is_captured = rule!("start.began_since", row.at.scn >= self.open_scn => false)
             || rule!("start.open", self.open.contains(&row.transaction) => false);

@@ -19,9 +19,11 @@ struct Waiting {
     is_whole: bool,
 }
 
-/// Joins statements of more than 4,000 characters, which span several rows (`CSF`). Rows are
-/// returned in the order of their first piece, so later rows wait for an unfinished statement. All
-/// fields except the SQL come from the first piece.
+/// Joins SQL statements of more than 4,000 characters, which LogMiner splits into several rows
+/// (`CSF`).
+///
+/// Statements are returned in the order of their first piece, so later rows wait for an unfinished
+/// statement. All fields except the SQL come from the first piece.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StatementJoin {
     waiting: VecDeque<Waiting>,

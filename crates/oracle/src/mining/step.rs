@@ -13,13 +13,14 @@ use super::stage::StagedRows;
 pub enum Step {
     /// There is no new redo.
     Idle,
-    /// No rows were read, and the cursor did not move. More redo was scanned for the DDL statements
-    /// that dropped objects whose table is unknown.
+    /// The step only scanned ahead in the redo for DDL statements, to decide whether dropped
+    /// objects belonged to a captured table. No rows were returned, and the cursor did not move.
     Scanned,
     /// Rows to be applied. The cursor stays until [`Miner::applied`](super::Miner::applied).
     Rows(Box<StagedStep>),
-    /// Some rows precede a DDL, so the online catalog cannot decode or name them. The step must be
-    /// reread with [`Miner::replay`](super::Miner::replay).
+    /// Some rows were written before a later DDL statement, so the current data dictionary cannot
+    /// decode them or name their table. The step must be reread with
+    /// [`Miner::replay`](super::Miner::replay).
     Lagging {
         /// Tables whose rows could not be decoded.
         tables: BTreeSet<TableName>,
@@ -50,8 +51,9 @@ pub struct StagedStep {
     pub rows: StagedRows,
     /// The reason why the step ended.
     pub ended_by: StepEnd,
-    /// Number of rows dropped because their transaction ID lacks its sequence and their undo slot
-    /// has no open captured transaction.
+    /// Number of redo rows that were dropped because their transaction is unknown. Their
+    /// transaction ID lacks its sequence number, and their undo slot has no open captured
+    /// transaction.
     pub without_transaction: u64,
     /// Whether the range was read to its planned end.
     pub(super) is_whole: bool,

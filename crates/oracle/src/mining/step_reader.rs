@@ -23,7 +23,7 @@ use super::step::{StagedStep, Step, StepEnd};
 /// The inputs for reading a step.
 pub(super) struct StepContext<'a> {
     pub(super) objects: &'a CapturedObjects,
-    /// The only thread that may appear in the redo. `None` if any may.
+    /// The only redo thread that may appear in the redo. `None` if all threads are allowed.
     pub(super) only_thread: Option<RedoThread>,
     /// First SCN that is not read.
     pub(super) until: Scn,
@@ -45,8 +45,8 @@ pub(super) struct StepReader<'a> {
     dictionary: Dictionary,
     before: &'a Advance,
     after: Advance,
-    /// Threads for which the cursor had no redo address, and whose rows have now reached the
-    /// cursor's SCN.
+    /// The redo threads in which a row at or after the cursor's SCN has been seen. Only threads for
+    /// which the cursor has no redo address are tracked.
     begun: BTreeSet<RedoThread>,
     join: StatementJoin,
     /// Memory limit in bytes for rows that wait for the end of a statement.
@@ -59,9 +59,12 @@ pub(super) struct StepReader<'a> {
     lagging: BTreeSet<TableName>,
     /// Objects of rows whose table is not known.
     unnamed: BTreeSet<ObjectId>,
-    /// Objects of an unknown table that have rows beyond the end of the step. If the step is reread
-    /// with a dictionary from the redo, those rows must be selected too, so that they end the step.
-    /// Otherwise a following row with a lower SCN would move the cursor past them.
+    /// Database objects whose table is unknown and that have rows beyond the end of the mining
+    /// step.
+    ///
+    /// If the step is reread with a dictionary from the redo, the query must select those rows too,
+    /// so that they end the step. Otherwise a following row with a lower SCN would move the cursor
+    /// past them.
     beyond: BTreeSet<ObjectId>,
     /// The DDL row that ended the step. It has not been added to the step's rows yet.
     ddl: Option<RedoRow>,
@@ -155,12 +158,13 @@ impl<'a> StepReader<'a> {
         })
     }
 
-    /// Returns true if a row precedes the starting SCN and must be skipped.
+    /// Returns true if a redo row precedes the starting SCN and must be skipped.
     ///
-    /// This converts an SCN into an address after a first start or a manual edit: a thread without
-    /// a mark begins at its first row at or after the cursor's SCN. Skipped rows raise the mark.
-    /// Otherwise an idle thread would be marked at the start of its log, and the next step would
-    /// deliver them.
+    /// After a first start or a manual offset edit, the cursor has no redo address for a thread.
+    /// Reading then begins at the thread's first row at or after the cursor's SCN.
+    ///
+    /// Each skipped row advances the cursor's redo address. Otherwise an idle thread would get the
+    /// address of its log's start, and the next step would deliver the skipped rows.
     fn passes(&mut self, at: &RedoPoint) -> bool {
         let cursor = self.before.cursor();
         if cursor.mark(at.thread).is_some() || self.begun.contains(&at.thread) {
@@ -252,9 +256,11 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// Returns true if `open` is the transaction of the DDL that ended the step. Until that
-    /// transaction ends, the dictionary does not show the DDL's effect, so the step must end before
-    /// the DDL. A standby lists no open transactions, so there a DDL counts as complete.
+    /// Returns true if `open` is the transaction of the DDL statement that ended the mining step.
+    ///
+    /// The data dictionary does not show the statement's effect until that transaction ends, so the
+    /// step must end before the statement. A standby lists no open transactions, so on a standby
+    /// every DDL statement counts as complete.
     pub(super) fn is_ddl_of(&self, open: &OpenTransaction) -> bool {
         let ddl = self.ddl.as_ref();
         // Transaction keys are reused, so one that began after the DDL is a different transaction.
@@ -293,9 +299,10 @@ impl<'a> StepReader<'a> {
         }
     }
 
-    /// Determines the cursor that the mining step reached. An incomplete statement and all rows
-    /// that LogMiner returned after it are left for the next step, so neither the cursor's redo
-    /// addresses nor its SCN pass that statement.
+    /// Determines the cursor that the mining step reached.
+    ///
+    /// If an SQL statement is still incomplete, the cursor stops before it. The next step reads
+    /// that statement and all rows that LogMiner returned after it.
     fn reach(&mut self, is_ddl_open: bool) -> Result<Reached, OracleError> {
         let before = |scn, held_back| Reached { scn, ended_by: StepEnd::End, held_back };
         match (self.ddl.take(), rule!("statement.unfinished", self.join.unfinished() => None)) {

@@ -50,8 +50,9 @@ impl TableFilter {
         self.is_work_table(table) && self.selects(table)
     }
 
-    /// Returns true for the work table of an online rebuild, unless it was requested explicitly.
-    /// Such a table holds copies of values that column rules hide in the original (rule R10).
+    /// Returns true for the work table of an online table rebuild, unless that table was requested
+    /// explicitly. A work table contains copies of values that column rules hide in the original
+    /// table (rule R10).
     fn is_work_table(&self, table: &TableName) -> bool {
         let is_requested_log = self.includes_view_logs && table.table.starts_with("MLOG$_");
         WorkTable::recognize(Engine::Oracle, &table.owner, &table.table).is_some()
@@ -85,7 +86,8 @@ impl TableFilter {
 #[derive(Clone, Debug, Default)]
 pub struct ColumnFilter {
     exclude: Patterns,
-    /// Debezium's rules, if any is set: those for `OWNER.TABLE`, and those for `PDB.OWNER.TABLE`.
+    /// The rules of Debezium's `column.*` keys, or `None` if no such key is set. The first set is
+    /// matched against `OWNER.TABLE`, and the second against `PDB.OWNER.TABLE`.
     rules: Option<[ColumnRules; 2]>,
 }
 
@@ -108,7 +110,8 @@ impl ColumnFilter {
         Ok(Self { rules: is_set.then_some([rules, hiding]), ..self })
     }
 
-    /// Excludes, masks or truncates a column. `length` is its declared length.
+    /// Marks a column as excluded, masked or truncated if a pattern or rule matches it. `length` is
+    /// the column's declared length.
     pub(crate) fn apply(
         &self,
         table: &TableName,
@@ -125,7 +128,8 @@ impl ColumnFilter {
         }
     }
 
-    /// Like [`Self::apply`], but also applies the rules that hid the column under a former name.
+    /// Marks a column as excluded, masked or truncated if a rule matches its current name or a
+    /// former name under which it was hidden.
     pub(crate) fn apply_in(
         &self,
         version: &LayoutVersion,

@@ -8,7 +8,8 @@ use crate::mining::{MiningError, MiningSettings};
 use crate::session::{LogQuery, Session};
 use crate::{Identity, RedoThread, Scn};
 
-/// The database's identity, current SCN and readable redo, against which offset moves are checked.
+/// The database's identity, current SCN and readable redo. An operator's edit of the offset is
+/// validated against these values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Available {
     /// Database and incarnation.

@@ -11,7 +11,7 @@ use crate::{Identity, Scn, TransactionKey};
 /// All fields of a position other than the progress of each redo thread.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Base {
-    /// Database and incarnation; never changes.
+    /// The database and incarnation that the position belongs to. The value never changes.
     pub identity: Identity,
     /// A counter that is incremented at each task start and written into each journal chunk. A
     /// chunk with a higher generation than the stored offset's was never acknowledged.
@@ -20,11 +20,11 @@ pub struct Base {
     pub journaled: Journaled,
     /// The journal chunks of each transaction listed in `journaled`.
     pub chunks: BTreeMap<TransactionKey, Chunks>,
-    /// Reserved; 0.
+    /// A reserved field whose value is 0.
     pub schema_epoch: u64,
     /// Transactions that were discarded as orphaned or too old.
     pub released: Released,
-    /// The snapshot's progress as JSON text; `None` where none was ever started.
+    /// The snapshot's progress as JSON text. `None` if no snapshot was ever started.
     pub snapshot: Option<String>,
     /// Offset of the last signal that was handled.
     pub signal_offset: Option<u64>,
@@ -43,6 +43,6 @@ pub struct Base {
     pub snapshot_pending: Option<String>,
     /// The start SCN and the open transactions of a first start.
     pub floor: Option<StartFloor>,
-    /// Fields that this release does not know; written back as they were.
+    /// Offset fields that this release does not know. They are written back unchanged.
     pub extras: Map<String, Value>,
 }

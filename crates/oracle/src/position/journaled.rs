@@ -48,7 +48,7 @@ fn entry(text: &str) -> Option<(TransactionKey, RedoPoint)> {
 pub enum Chunks {
     /// The number of needed chunks, as read from an offset.
     Counted(usize),
-    /// The first row of each chunk.
+    /// The redo position of the first row of each journal chunk.
     Written(Vec<RedoPoint>),
 }
 
@@ -65,7 +65,8 @@ impl Position {
     }
 }
 
-/// Writes entries `XID/COUNT` with commas between them.
+/// Formats the number of needed journal chunks per transaction as comma-separated `XID/COUNT`
+/// entries.
 pub(super) fn write_chunks(position: &Position) -> Option<String> {
     let counts = position.base.chunks.keys().map(|key| (key, position.needed_chunks(*key)));
     let entries =

@@ -18,9 +18,9 @@ pub struct CommitPoint {
 /// The number of a commit's changes that were acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acknowledged {
-    /// All changes, whatever their number.
+    /// All changes of the commit were acknowledged, whatever their number.
     All,
-    /// Only the leading changes.
+    /// Only the first changes of the commit were acknowledged.
     First {
         /// Number of acknowledged changes.
         changes: u64,
@@ -63,10 +63,12 @@ impl Acknowledged {
 /// A thread's last commit that is at least partly acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommitMark {
-    /// The commit. If its row had no address, this holds the address of the preceding row.
+    /// The transaction and redo position of the commit. If the COMMIT row had no redo address, the
+    /// address of the preceding row is used.
     pub commit: CommitPoint,
-    /// The acknowledged part of the commit. It can be partial even if another thread has a later
-    /// commit, because a restart may deliver that thread's commits first.
+    /// The acknowledged part of the commit. The commit can remain partly acknowledged even if
+    /// another redo thread has a later commit, because a restart may deliver the other thread's
+    /// commits first.
     pub acknowledged: Acknowledged,
 }
 
@@ -183,11 +185,12 @@ impl Lanes {
         self.last = thread;
     }
 
-    /// Returns the resume point for the offset's top-level fields, with the lowest SCN of all
-    /// threads.
+    /// Returns the resume point for the offset's top-level fields, which has the lowest SCN of all
+    /// redo threads.
     ///
-    /// With several threads, the address is that of the lowest thread that has one. It is then not
-    /// used for reading; its removal marks a manual move.
+    /// With several threads, the redo address is taken from the lowest thread that has one. That
+    /// address is not used for reading. An operator removes it to mark a manual edit of the
+    /// position.
     pub fn lowest(&self) -> ResumePoint {
         let addressed = self.lanes.iter().filter(|lane| lane.resume.address.is_some());
         let address = lowest_of(addressed).and_then(|resume| resume.address);

@@ -70,8 +70,8 @@ impl Position {
         Self { base: Arc::new(base), lanes: Lanes::starting(resume, threads) }
     }
 
-    /// Returns the start SCN and open transactions of a first start while they still apply, which
-    /// is until every thread has an acknowledged commit.
+    /// Returns the start SCN of the connector's first start, and the transactions that were open
+    /// then. Returns `None` once every redo thread has an acknowledged commit.
     pub fn floor(&self) -> Option<&StartFloor> {
         let is_needed = rule!("start.each_thread", self.lanes.iter().any(|lane| lane.mark.is_none()) => self.lanes.last().is_none());
         self.base.floor.as_ref().filter(|_| is_needed)

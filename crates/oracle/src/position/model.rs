@@ -251,10 +251,11 @@ pub(super) fn run(
 }
 
 impl Life<'_> {
-    /// Restores a journal chunk, omitting the changes that will be mined again. A chunk that is
-    /// left empty, or was written by a later run than the stored position, is deleted. The deletion
-    /// carries the loaded position, so that this run's journal generation is stored only after the
-    /// deletion.
+    /// Restores a journal chunk, omitting the changes that will be mined again.
+    ///
+    /// The chunk is deleted if no change remains, or if it was written by a later run than the
+    /// stored position. The deletion carries the loaded position, so that this run's journal
+    /// generation is stored only after the deletion.
     fn load(&mut self, chunk: &Chunk, loaded: &Arc<Position>) {
         let resume = self.progress.position().lanes.get(chunk.first.thread).unwrap().resume;
         let frames = chunk.frames.iter().filter(|frame| resume.is_after(&frame.at));

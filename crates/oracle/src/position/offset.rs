@@ -217,8 +217,8 @@ fn extras(offset: &Map<String, Value>) -> Map<String, Value> {
     unknown.map(|(field, value)| (field.clone(), value.clone())).collect()
 }
 
-/// Reads the offset's top-level fields as the progress of one thread. With several threads, those
-/// fields hold the lowest resume point and the last commit.
+/// Reads the offset's top-level fields as the progress of one redo thread. If the offset covers
+/// several threads, those fields contain the lowest resume point and the last commit of any thread.
 fn lane(fields: Fields<'_>) -> Result<Lane, OracleError> {
     let thread = fields.thread("last_commit_thread")?.unwrap_or(Lanes::UNNAMED);
     let mark = match fields.key("last_commit_xid")? {

@@ -10,14 +10,14 @@ use crate::RedoThread;
 /// A rejection's description and remedy.
 type Refusal = (String, String);
 
-/// Validates an offset edit against the available redo, and completes it. An edit of the top-level
-/// fields applies to every redo thread.
+/// Validates an operator's edit of the offset against the available redo, and returns the offset to
+/// store or a rejection. An edit of the top-level fields applies to every redo thread.
 pub fn judge(change: &OffsetChange, available: &Available) -> OffsetDecision {
     verdict(change, change.allow_skip, available)
 }
 
-/// Validates an offset edit as [`judge`] does. `may_advance` allows a forward move, but no other
-/// edit that could lose changes.
+/// Validates an operator's edit of the offset against the available redo. `may_advance` allows
+/// moving the offset forward, but allows no other edit that could lose changes.
 pub(super) fn verdict(
     change: &OffsetChange,
     may_advance: bool,
@@ -75,15 +75,18 @@ fn checked(
     Ok(Some(wanted))
 }
 
-/// Records in `wanted` the SCN at which skipped redo begins. An earlier gap that is not yet
-/// reported is kept, unless the move goes back to its start.
+/// Records in `wanted` the SCN from which a forward move of the offset skips redo.
+///
+/// If an earlier move skipped redo and has not been reported yet, its SCN is kept instead. That SCN
+/// is cleared if the offset moves back to or before it.
 fn note_gap(wanted: &mut Position, current: &Position, is_forward: bool) {
     let (from, to) = (current.lanes.lowest().scn, wanted.lanes.lowest().scn);
     let unreported = current.base.skipped_from.filter(|start| *start < to);
     Arc::make_mut(&mut wanted.base).skipped_from = unreported.or(is_forward.then_some(from));
 }
 
-/// Removes the stored address if only `resume_scn` was changed, because the address would take precedence.
+/// Removes the redo address from an edited offset if the edit changed `resume_scn` but not the
+/// address. The old address would otherwise take precedence over the new SCN.
 fn without_stale_address(edited: &SourceOffset, change: &OffsetChange) -> SourceOffset {
     let mut edited = edited.clone();
     if let Some(current) = &change.current
@@ -111,8 +114,8 @@ fn refuse<T>(what: impl Into<String>, remedy: impl Into<String>) -> Result<T, Re
     Err((what.into(), remedy.into()))
 }
 
-/// Checks the edited identity against the stored offset, if that is readable, and against the
-/// database.
+/// Checks that an edited offset names the same database and incarnation as the connected database.
+/// Also compares it with the stored offset, if that is readable.
 fn same_database(
     wanted: &Position,
     current: Option<&Position>,
@@ -255,10 +258,12 @@ fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bo
     }
 }
 
-/// If an edit replaces a stored redo address with an SCN, lowers that SCN to the start of the
-/// address's log. Oracle's private redo strands are all flushed only at a log switch, so unread
-/// redo after the address may have any SCN since the log began. Without this, a rewind could lose
-/// those changes.
+/// Lowers the resume SCN to the start of a log if an edit replaces a stored redo address in that
+/// log with an SCN.
+///
+/// Oracle flushes all its private redo buffers (strands) only at a log switch. Unread redo after
+/// the address may therefore have any SCN since the log began. Without the lower SCN, a rewind
+/// could lose those changes.
 fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &Available) {
     let holds_resume = |(thread, sequence): &(RedoThread, u64)| {
         resume_of(current, *thread).address.is_some_and(|address| address.sequence == *sequence)

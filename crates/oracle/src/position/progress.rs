@@ -23,7 +23,7 @@ pub struct Progress {
     position: Position,
     /// The progress of each redo thread as loaded at startup.
     acknowledged: Lanes,
-    /// The greatest address of each thread that was applied since the start.
+    /// For each redo thread, the greatest redo address that was applied since the task started.
     applied: BTreeMap<RedoThread, RedoAddress>,
 }
 
@@ -55,8 +55,10 @@ impl Progress {
         self.position.base.journal_generation
     }
 
-    /// Returns the part of a commit that must be skipped because it was acknowledged or precedes
-    /// the start SCN of a first start. That SCN stops applying to a thread at the thread's first
+    /// Returns the part of a committed transaction that must not be delivered.
+    ///
+    /// Changes are skipped if they were already acknowledged, or if the commit precedes the start
+    /// SCN of a first start. The start SCN stops applying to a redo thread at the thread's first
     /// emitted commit.
     ///
     /// # Errors
@@ -70,14 +72,15 @@ impl Progress {
         skip::rule(commit, size, lane, floor, resumed.map(|lane| lane.resume))
     }
 
-    /// Checks that a committing transaction was not released (discarded as orphaned or too old).
-    /// Call it before publishing any of the transaction.
+    /// Checks that a committing transaction was not discarded as orphaned or too old. Call it
+    /// before publishing any of the transaction.
     ///
-    /// An acknowledged commit passes. It belongs to an earlier transaction with the same key,
-    /// because nothing is ever delivered after the commit of a released one.
+    /// A commit that was already acknowledged is accepted. It must belong to an earlier transaction
+    /// with the same key, because nothing is ever delivered after the commit of a discarded
+    /// transaction.
     ///
     /// # Errors
-    /// Fails with CDC-7001 if the transaction was released.
+    /// Fails with CDC-7001 if the transaction was discarded.
     pub fn check_released(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let key = commit.key;
         if rule!("ledger.commit", !self.position.base.released.contains(key) => true)
@@ -140,11 +143,11 @@ impl Progress {
         Ok(TransactionPositions::new(Emitted { base, lanes, commit, inside, size }))
     }
 
-    /// Returns the position for a record outside any transaction. It covers everything emitted so
-    /// far and has the current resume points.
+    /// Returns the position for a record outside any transaction. The position covers everything
+    /// emitted so far and has the current resume points.
     ///
-    /// A journal chunk takes its position before its transaction counts as journaled, so that only
-    /// a later record moves past its rows.
+    /// For a journal chunk, call this method before marking the transaction as journaled. Only a
+    /// later record then moves the resume point past the chunk's rows.
     pub fn safe(
         &mut self,
         open: &OpenBounds,
@@ -234,7 +237,8 @@ impl Progress {
     }
 }
 
-/// Returns the commit, with the preceding row's address if it has none of its own.
+/// Returns the commit with a redo address. If the COMMIT row has no address, the address of the
+/// preceding row is used.
 fn placed(
     mut commit: CommitPoint,
     applied: Option<RedoAddress>,

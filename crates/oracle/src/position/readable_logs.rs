@@ -28,7 +28,8 @@ pub fn check(
     check_move(session, settings, change, change.allow_skip)
 }
 
-/// Checks an edit as [`check`] does. `may_advance` allows a forward move.
+/// Validates an operator's edit of the offset against the logs that the database lists and can
+/// open. `may_advance` allows moving the offset forward.
 pub(crate) fn check_move(
     session: &mut dyn Session,
     settings: &MiningSettings,
@@ -68,8 +69,8 @@ impl Available {
     }
 }
 
-/// Returns one thread's archived logs that end after `from`, in sequence order. Of several copies
-/// it takes the first, which is the one that is mined.
+/// Returns one thread's archived logs that end after SCN `from`, in sequence order. If a log has
+/// several copies, only the first is returned, because mining uses that copy.
 fn archived<'a>(logs: impl Iterator<Item = &'a RedoLog>, from: Scn) -> Vec<RedoLog> {
     let mut first = BTreeMap::new();
     for log in logs.filter(|log| log.place == LogPlace::Archived { is_purged: false }) {

@@ -67,7 +67,8 @@ fn scn_of(history: &History, draws: &mut Draws) -> Scn {
     Scn(least.0 + draws.below((most.0 - least.0) as usize + 3) as u64)
 }
 
-/// Applies the documented edit: a new SCN without an address, with the last commit kept or removed.
+/// Returns the offset edited to resume at `scn`, without a redo address. If `forgets` is true, the
+/// last commit is removed too.
 fn edit(offset: &SourceOffset, scn: Scn, forgets: bool) -> SourceOffset {
     let mut edited = offset.clone();
     edited.set("resume_scn", scn.0);

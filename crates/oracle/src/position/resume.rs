@@ -20,11 +20,11 @@ impl From<RedoPoint> for ResumePoint {
 }
 
 impl ResumePoint {
-    /// Returns a point at or before both this point and `open`, the earliest redo that the thread's
-    /// open transactions still need (their open work).
+    /// Returns a resume point at or before both this point and `open`. `open` is the earliest redo
+    /// that the thread's open transactions still need.
     ///
-    /// The open work's address suffices by itself, because everything before it in the thread has
-    /// been applied and has ended. If the open work has no address, neither has the result, because
+    /// If `open` has a redo address, that address suffices, because all earlier redo of the thread
+    /// belongs to ended transactions. If `open` has no address, the result has none either, because
     /// this point's address may be too late.
     #[must_use]
     pub(super) fn with_open(self, open: Self) -> Self {
@@ -37,9 +37,11 @@ impl ResumePoint {
         Self { scn: self.scn.min(open.scn), address }
     }
 
-    /// Returns the later of two valid points, so that the resume point never moves backwards. A
-    /// point with an address wins regardless of SCNs, because only an address catches redo that
-    /// reaches the log late.
+    /// Returns the later of two valid resume points, so that the resume point never moves
+    /// backwards.
+    ///
+    /// A point with a redo address is preferred regardless of SCNs, because only selecting by
+    /// address finds redo that reaches the log late.
     #[must_use]
     pub(super) fn advanced_to(self, next: Self) -> Self {
         let is_behind = match (self.address, next.address) {
@@ -60,9 +62,11 @@ impl ResumePoint {
     }
 }
 
-/// For each thread, a point at or before all redo that unfinished transactions still need, called
-/// open work. That is the first captured row of each open transaction, the last journaled row of a
-/// journaled one, and any pending large object change.
+/// The earliest redo that unfinished transactions still need, for each redo thread. This redo is
+/// called open work.
+///
+/// An open transaction needs the redo from its first captured row. A journaled transaction needs it
+/// from its last journaled row. Unfinished large object changes count too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenBounds(BTreeMap<RedoThread, ResumePoint>);
 

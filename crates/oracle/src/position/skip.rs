@@ -12,7 +12,8 @@ use crate::{Code, OracleError, Scn};
 pub enum Skip {
     /// All changes are delivered.
     Nothing,
-    /// This many leading changes are skipped, but not all.
+    /// The first changes of the commit, this many, are skipped. At least one change remains to be
+    /// delivered.
     First(u64),
     /// All changes are skipped.
     Whole,
@@ -64,12 +65,12 @@ pub(super) fn rule(
     Ok(Skip::Nothing)
 }
 
-/// Compares a commit with its thread's last acknowledged commit (`mark`), by address if both have
-/// one and otherwise by SCN.
+/// Compares a commit with its redo thread's last acknowledged commit (`mark`). The comparison uses
+/// redo addresses if both commits have one, and SCNs otherwise.
 ///
-/// A different commit at the mark's address is the preceding row, whose address the mark borrowed.
-/// A different commit with the mark's SCN could be on either side. It counts as later, because a
-/// duplicate is better than a loss.
+/// If a different commit has the address of `mark`, it is the earlier one: `mark` had no address
+/// and took that of the preceding row. A different commit with the SCN of `mark` could be earlier
+/// or later. It counts as later, because a duplicate is better than a loss.
 fn order(commit: &CommitPoint, mark: &CommitPoint) -> Ordering {
     if is_same(commit, mark) {
         return Ordering::Equal;
@@ -86,8 +87,8 @@ fn order(commit: &CommitPoint, mark: &CommitPoint) -> Ordering {
     }
 }
 
-/// Returns true if both are the same commit. The transaction ID alone is not enough, because IDs
-/// wrap and are reused.
+/// Returns true if `commit` and `mark` are the same commit. The transaction ID alone is not enough,
+/// because IDs wrap and are reused.
 fn is_same(commit: &CommitPoint, mark: &CommitPoint) -> bool {
     let is_same_row = commit.at.address.is_some() && commit.at.address == mark.at.address;
     commit.key == mark.key

@@ -35,8 +35,10 @@ impl Position {
     }
 
     /// Flags an imported offset, so that the next start checks for transactions that were open at
-    /// it. Does nothing if Highwater wrote the offset's last commit, or if no other connector's
-    /// journal can be involved.
+    /// that offset.
+    ///
+    /// Does nothing if Highwater wrote the offset's last commit, or if the offset cannot depend on
+    /// another connector's journal.
     pub(super) fn mark_as_imported(&mut self) {
         // Only Highwater stores the size of a commit, or a count that stands for all its changes.
         let is_own = self.lanes.last().is_some_and(|mark| match mark.acknowledged {
@@ -61,9 +63,11 @@ impl Position {
             && self.floor().is_none_or(|floor| commit.at.scn >= floor.scn)
     }
 
-    /// Records a COMMIT row as the last acknowledged commit if the position is already past it. A
-    /// forward move leaves the last acknowledged commit further back, so rewinding would otherwise
-    /// deliver parts of the skipped transactions.
+    /// Records a COMMIT row as the last acknowledged commit if the position is already past that
+    /// row.
+    ///
+    /// Moving an offset forward does not update its last acknowledged commit. Without this update,
+    /// a rewind would deliver parts of the skipped transactions.
     fn pass(&mut self, row: &RedoRow) {
         let commit = CommitPoint { key: row.transaction, at: row.at };
         let is_passed = row.operation == Operation::Commit
@@ -98,8 +102,8 @@ struct OpenAtPosition<'a> {
     position: &'a Position,
     /// The start of each transaction that has not ended.
     started: BTreeMap<TransactionKey, RedoPoint>,
-    /// The transactions whose commit a start from the position delivers, each with its start SCN if
-    /// the scan saw its START row.
+    /// The transactions whose commits would be delivered after a start from the position. The value
+    /// is the transaction's start SCN, if the scan saw its START row.
     committed: BTreeMap<TransactionKey, Option<Scn>>,
 }
 

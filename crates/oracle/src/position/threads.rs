@@ -120,9 +120,11 @@ fn holds(stored: &Lanes, commit: &CommitPoint) -> bool {
     mark.is_some_and(|mark| (mark.commit.key, mark.commit.at.scn) == (commit.key, commit.at.scn))
 }
 
-/// Applies edits of the offset's top-level fields to the stored progress of each thread. An SCN
-/// without an address becomes every thread's resume point. Removing the last commit removes it in
-/// every thread. The last commit's count always comes from the top-level fields.
+/// Applies edits of the offset's top-level fields to the stored progress of each redo thread.
+///
+/// An SCN without a redo address becomes every thread's resume point. Removing the last commit
+/// removes it in every thread. The number of acknowledged changes in the last commit always comes
+/// from the top-level fields.
 fn edited(flat: Lane, mut stored: Lanes) -> Result<Lanes, OracleError> {
     if flat.resume != stored.lowest() {
         resume_all(flat.resume, &mut stored)?;

@@ -7,7 +7,7 @@ use highwater_connector::SourceOffset;
 
 use super::{Acknowledged, Base, CommitPoint, Lanes, Position, ResumePoint};
 
-/// The positions of the records of one transaction.
+/// The source positions that the records of one committed transaction carry.
 #[derive(Clone, Debug)]
 pub struct TransactionPositions(Arc<Emitted>);
 
@@ -28,9 +28,11 @@ impl TransactionPositions {
         Self(Arc::new(emitted))
     }
 
-    /// Returns the position after the first `changes` changes are acknowledged. The last record of
-    /// a change carries the position after that change, and its other records carry the position
-    /// before it.
+    /// Returns the position that applies once the transaction's first `changes` changes are
+    /// acknowledged.
+    ///
+    /// If a change produces several records, only its last record carries the position after the
+    /// change. The other records carry the position before the change.
     pub fn at(&self, changes: u64) -> Arc<dyn highwater_connector::Position> {
         Arc::new(RecordPosition { emitted: Arc::clone(&self.0), changes })
     }

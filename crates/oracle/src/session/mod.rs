@@ -28,7 +28,7 @@ pub enum ErrorClass {
     /// The session exhausted its server memory. Reopen the session and mine a smaller range of
     /// redo.
     OutOfMemory,
-    /// Undo for a read at an earlier SCN is gone.
+    /// The undo data needed to read a table as of an earlier SCN no longer exists.
     SnapshotTooOld,
     /// The table was changed just before the SCN of the read.
     TableChanged,
@@ -73,7 +73,7 @@ pub enum Role {
     Primary,
     /// PHYSICAL STANDBY.
     PhysicalStandby,
-    /// Any other.
+    /// Any other database role, as Oracle names it.
     Other(String),
 }
 
@@ -84,7 +84,7 @@ pub enum OpenMode {
     ReadWrite,
     /// READ ONLY, with or without apply.
     ReadOnly,
-    /// Any other, such as MOUNTED.
+    /// Any other open mode, such as MOUNTED.
     Other(String),
 }
 
@@ -93,7 +93,7 @@ pub enum OpenMode {
 pub struct Database {
     /// The database and its incarnation.
     pub identity: Identity,
-    /// `NAME`.
+    /// The database's name (`V$DATABASE.NAME`).
     pub name: String,
     /// Full version, such as `19.22.0.0.0`.
     pub version: String,
@@ -141,7 +141,7 @@ pub struct RedoLog {
     pub thread: RedoThread,
     /// The log's sequence number in its thread.
     pub sequence: u64,
-    /// `FIRST_CHANGE#`.
+    /// The first SCN of the log (`FIRST_CHANGE#`).
     pub first: Scn,
     /// `NEXT_CHANGE#`, the first SCN after the log.
     pub next: Scn,
@@ -149,18 +149,18 @@ pub struct RedoLog {
     pub name: String,
     /// Whether the log is archived or online.
     pub place: LogPlace,
-    /// `DICTIONARY_BEGIN`.
+    /// Whether a LogMiner dictionary build begins in this log (`DICTIONARY_BEGIN`).
     pub begins_dictionary: bool,
-    /// `DICTIONARY_END`.
+    /// Whether a LogMiner dictionary build ends in this log (`DICTIONARY_END`).
     pub ends_dictionary: bool,
 }
 
 /// An archive destination (`V$ARCHIVE_DEST_STATUS`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ArchiveDestination {
-    /// `DEST_ID`.
+    /// The archive destination's number (`DEST_ID`).
     pub id: u32,
-    /// `DEST_NAME`.
+    /// The archive destination's name (`DEST_NAME`).
     pub name: String,
     /// Whether the destination is VALID and local.
     pub is_usable: bool,
@@ -194,7 +194,7 @@ pub struct MiningStart {
     /// The logs to add to the LogMiner session. Empty if the database finds them itself from the
     /// SCN range.
     pub logs: Vec<RedoLog>,
-    /// `STARTSCN`.
+    /// The first SCN that LogMiner reads (`STARTSCN`).
     pub start: Scn,
     /// `ENDSCN`, the last SCN that is read. [`Scn::MAX`] means no end, so that the latest written
     /// rows are included.
@@ -210,7 +210,7 @@ pub struct RowMark {
     pub thread: Option<RedoThread>,
     /// The address after which rows are wanted.
     pub address: RedoAddress,
-    /// Whether the row at the address is wanted, too.
+    /// Whether the query also returns the row at exactly this redo address.
     pub is_inclusive: bool,
 }
 
@@ -220,17 +220,18 @@ pub struct RowQuery {
     /// The lower bound on redo addresses in each thread. Rows of a thread without such a bound, and
     /// rows with an all-zero address, are selected by `from` instead.
     pub marks: Vec<RowMark>,
-    /// First SCN for the rows that `marks` does not apply to.
+    /// The lowest SCN to select for rows that are not selected by redo address through `marks`.
     pub from: Scn,
     /// Exclusive upper SCN bound. [`Scn::MAX`] for none.
     pub until: Scn,
     /// Objects whose row changes are wanted.
     pub objects: Vec<ObjectId>,
-    /// Tables whose row changes are wanted, whatever their object. Interval and automatic list
-    /// partitions are created without a DDL in the redo.
+    /// Tables whose row changes are selected by table name, regardless of object ID. This is needed
+    /// because Oracle creates interval and automatic list partitions without a DDL statement in the
+    /// redo.
     pub tables: Vec<TableName>,
-    /// The SCN below which changes to objects that the dictionary does not know are selected too.
-    /// Such rows have no table name.
+    /// The SCN below which the query also selects changes to objects that are missing from the data
+    /// dictionary. LogMiner gives such rows no table name.
     pub unnamed_until: Scn,
     /// Users whose changes and transactions are left out.
     pub excluded_users: Vec<String>,
@@ -241,7 +242,7 @@ pub struct RowQuery {
 pub struct OpenTransaction {
     /// The transaction's key.
     pub key: TransactionKey,
-    /// `START_SCN`.
+    /// The SCN at which the transaction began (`START_SCN`).
     pub start: Scn,
 }
 

@@ -33,7 +33,8 @@ pub enum TableRows<'a> {
         /// The most rows that the caller expects to take. It limits only how far a session reads ahead.
         limit: usize,
     },
-    /// The rows with these column values, each as LogMiner writes it between its quotes.
+    /// The rows that have these column values. Each value is the text of its literal in LogMiner's
+    /// SQL, without the quotes.
     Keyed(&'a [(ColumnLayout, String)]),
     /// The rows that meet an SQL condition, in any order.
     Meeting(&'a str),
@@ -46,7 +47,8 @@ pub enum TableRows<'a> {
 pub enum ColumnValue {
     /// NULL.
     Null,
-    /// Text; a number, a time or an interval as LogMiner writes it between its quotes.
+    /// A value as text. A number, time or interval has the form of its literal in LogMiner's SQL,
+    /// without the quotes.
     Text(String),
     /// RAW, LONG RAW or BLOB.
     Bytes(Vec<u8>),

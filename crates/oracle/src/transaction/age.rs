@@ -19,15 +19,15 @@ pub enum AgeAction {
 pub struct AgeLimit {
     /// `cdc.transaction.max.age.ms`; `None` for no limit.
     pub max: Option<Duration>,
-    /// The action for a transaction that is too old.
+    /// The action to take on a transaction that has been open for longer than `max`.
     pub action: AgeAction,
 }
 
 impl AgeLimit {
-    /// Returns the transactions to discard, oldest first.
+    /// Returns the open transactions that exceed the age limit and must be discarded, oldest first.
     ///
     /// # Errors
-    /// Fails with CDC-4004 if one is too old and the action is to fail.
+    /// Fails with CDC-4004 if a transaction is too old and the action is to fail.
     pub fn check<'a>(
         &self,
         entries: impl IntoIterator<Item = &'a Entry>,

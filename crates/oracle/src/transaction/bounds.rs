@@ -27,7 +27,7 @@ impl OpenBounds {
         thread.addresses.extend(point.address.map(|address| (address, key)));
     }
 
-    /// Removes a point added by `insert`.
+    /// Removes a transaction's starting point, which `insert` added.
     pub(super) fn remove(&mut self, key: TransactionKey, point: &RedoPoint) {
         if let Some(thread) = self.threads.get_mut(&point.thread) {
             thread.scns.remove(&(point.scn, key));
@@ -37,8 +37,9 @@ impl OpenBounds {
         }
     }
 
-    /// Returns, for each thread, the lowest SCN and redo address that open transactions still need.
-    /// The address is `None` if any of those transactions has none.
+    /// Returns, for each redo thread, the lowest SCN and redo address that open transactions still
+    /// need. The address is `None` if the starting point of any open transaction in that thread has
+    /// no address.
     pub(super) fn oldest(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.threads.iter().filter_map(|(&thread, bounds)| {
             let &(scn, _) = bounds.scns.first()?;

@@ -160,8 +160,8 @@ impl Buffer {
         entry.into_committed(commit, time_us).map(Some)
     }
 
-    /// Drops a transaction that was rolled back, or discarded as orphaned or too old. Returns its
-    /// summary, or `None` if it had no captured change.
+    /// Drops a transaction that was rolled back, or discarded as orphaned or too old. Returns the
+    /// transaction's summary, or `None` if the transaction had no captured change.
     pub fn rollback(&mut self, key: TransactionKey) -> Option<EntrySummary> {
         self.starts.remove(key);
         let entry = self.take(key)?;
@@ -169,9 +169,10 @@ impl Buffer {
         Some(entry.summary())
     }
 
-    /// Handles a ROLLBACK row whose transaction ID lacks its sequence. Such a row may mark only a
-    /// rollback to a savepoint, so the transaction is dropped, and its summary returned, only if
-    /// all its changes were undone.
+    /// Handles a ROLLBACK row whose transaction ID lacks its sequence number.
+    ///
+    /// Such a row may mark only a rollback to a savepoint. The transaction is therefore dropped
+    /// only if all its changes were undone. Returns the summary of a dropped transaction.
     ///
     /// # Errors
     /// Fails with CDC-3002 if spilled changes cannot be read back.

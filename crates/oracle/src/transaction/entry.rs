@@ -130,7 +130,8 @@ impl Entry {
         self.last
     }
 
-    /// Returns the redo position of the last row that was added, if that row has this ROWID.
+    /// Returns the redo position of the transaction's most recently added change or undo row, if
+    /// its ROWID is `row_id`.
     pub(crate) fn last_of(&self, row_id: &str) -> Option<RedoPoint> {
         (self.last_row_id == row_id).then_some(self.last)
     }
@@ -260,7 +261,8 @@ impl Entry {
         self.log.spillable()
     }
 
-    /// Returns true if the transaction is spilled and has buffered enough for another write.
+    /// Returns true if the transaction has a spill file and has buffered enough bytes in memory for
+    /// another write to that file.
     pub(super) const fn is_write_due(&self) -> bool {
         self.log.is_write_due()
     }
@@ -272,14 +274,15 @@ impl Entry {
         spilled
     }
 
-    /// Resolves all pending undo rows to their changes.
+    /// Matches every undo row that is still unmatched to the change that it reverses.
     pub(super) fn settle(&mut self) -> Result<(), OracleError> {
         let settled = self.survivors.settle(&self.log);
         self.count_memory();
         settled
     }
 
-    /// Returns the outcomes of the undo rows. They are exact only after `settle`.
+    /// Returns counts of the outcomes of the transaction's undo rows. The counts are exact only
+    /// after `settle` was called.
     pub(super) const fn undo_counts(&self) -> UndoCounts {
         self.survivors.counts()
     }

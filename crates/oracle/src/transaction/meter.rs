@@ -13,7 +13,7 @@ impl Meter {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Returns a new holder with zero bytes.
+    /// Returns a new share of this counter, initially zero bytes.
     pub(super) fn holder(&self) -> Held {
         Held { meter: self.clone(), bytes: 0 }
     }

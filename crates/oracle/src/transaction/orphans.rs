@@ -34,7 +34,8 @@ pub struct OrphanSettings {
 pub struct OpenInDatabase<'a> {
     /// Transactions that are open in any instance (`GV$TRANSACTION`).
     pub transactions: &'a HashSet<TransactionKey>,
-    /// The current SCN, read after `transactions`. Any unlisted transaction ended at or below it.
+    /// The database's current SCN, read after `transactions`. A transaction that is missing from
+    /// `transactions` ended at or below this SCN.
     pub scn: Scn,
 }
 
@@ -71,7 +72,7 @@ struct Absence {
 }
 
 impl OrphanWatch {
-    /// Creates a watch whose first check is due one interval after `now`.
+    /// Creates an orphan detector whose first check runs one interval after `now`.
     pub fn new(settings: OrphanSettings, now: Instant) -> Self {
         Self { settings, checked: now, absent: HashMap::new(), absent_waiting: HashMap::new() }
     }
@@ -86,9 +87,11 @@ impl OrphanWatch {
         now.saturating_duration_since(self.checked) >= self.settings.interval
     }
 
-    /// Returns the transactions in `waiting` for which no more redo can arrive. Each has a change
-    /// that waits for its large objects. Such a change is in neither the buffer nor the journal,
-    /// and would otherwise keep the position from advancing forever.
+    /// Returns the transactions in `waiting` for which no more redo can arrive.
+    ///
+    /// Each transaction in `waiting` has a change whose large objects are incomplete. Such a change
+    /// is in neither the buffer nor the journal. Unless it is dropped, it keeps the position from
+    /// advancing forever.
     pub fn abandoned(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -140,11 +143,11 @@ impl OrphanWatch {
         suspects
     }
 
-    /// Returns true if a possible orphan must be discarded. That is never the case while its client
-    /// session is alive.
+    /// Returns true if a possible orphan must be discarded. A transaction is never discarded while
+    /// its client session is alive.
     ///
     /// # Errors
-    /// Fails with CDC-7002 if the action is to fail.
+    /// Fails with CDC-7002 if the transaction is an orphan and the action is to fail.
     pub fn is_released(&self, suspect: &Suspect, is_alive: bool) -> Result<bool, OracleError> {
         match self.settings.action {
             _ if rule!("orphans.session", is_alive => false) => Ok(false),

@@ -1,7 +1,8 @@
-//! Removes downgraded large object changes whose rows no longer exist.
+//! Removes partly undone large object changes whose table rows no longer exist.
 //!
-//! An undo only downgrades a large object change, because the change may consist of several calls.
-//! If the row's insert was undone too, all of those calls were undone.
+//! A large object change may consist of several `DBMS_LOB` calls, so an undo row does not remove
+//! it. The change is kept with unavailable values (downgraded). If the insert of the table row was
+//! undone too, all of those calls were undone.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -81,9 +82,11 @@ impl RowHistory {
         }
     }
 
-    /// Handles the undo of an insert by removing the insert and the row's later large object
-    /// changes. An insert with a placeholder ROWID is not in this history; it would precede all
-    /// events, or follow the last delete.
+    /// Handles the undo of an insert by removing the insert and the table row's later large object
+    /// changes.
+    ///
+    /// An insert with a placeholder ROWID is not recorded in this history. The large object changes
+    /// are then removed back to the start of the history or to the last delete.
     fn undo_insert(&mut self, fates: &mut UndoStates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
             fates.remove(*number);

@@ -66,10 +66,10 @@ pub(super) struct ChangeKey {
 /// The effect of an undo row on the newest remaining change of its row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum UndoEffect {
-    /// The undo reverses this change.
+    /// The undo row reverses the newest remaining change to its table row.
     Takes,
-    /// The undo reverses an earlier change and restores the row to before this one, so this change
-    /// is removed too.
+    /// The undo row reverses an earlier change to the same table row. That restores the table row
+    /// to a state before the newest change, so the newest change is removed too.
     Voids,
     /// The undo row belongs to a large object change that an earlier undo row already affected, and
     /// has no effect.
@@ -77,18 +77,18 @@ pub(super) enum UndoEffect {
 }
 
 impl Undo {
-    /// Returns true if this undo refers to the transaction's newest remaining change, although that
-    /// change lacks its real ROWID.
+    /// Returns true if this undo row reverses `newest`, the transaction's newest remaining change,
+    /// when that change lacks its real ROWID. The two are then matched by table and operation.
     pub(super) fn takes_placeholder(&self, newest: &ChangeKey) -> bool {
         lacks_row_id(newest) && newest.table == self.table && newest.verb.inverse() == self.verb
     }
 }
 
-/// Returns the effect of an undo row with operation `undo` on the newest change to the same table
-/// row that has not been undone.
+/// Returns the effect of an undo row on the newest remaining change to the same table row. `undo`
+/// and `newest` are the operations of the undo row and the change.
 ///
 /// An UPDATE never undoes an INSERT or a DELETE. Several calls on a large object form one change
-/// with several undos, and the leftover undos would otherwise remove the row itself.
+/// with several undo rows, and the leftover undo rows would otherwise remove the table row itself.
 pub(super) fn verdict(undo: Verb, newest: Verb) -> UndoEffect {
     if newest.inverse() == undo {
         UndoEffect::Takes

@@ -77,7 +77,7 @@ pub(super) struct UndoResolver {
 #[derive(Debug)]
 struct Newest {
     keys: Vec<ChangeKey>,
-    /// Number of blocks not yet read into the cache.
+    /// Number of blocks of the transaction's log that have not been read into the cache yet.
     unread: usize,
 }
 
@@ -102,7 +102,7 @@ impl UndoResolver {
         self.fates
     }
 
-    /// Notes a change that was added to the log.
+    /// Records that a change was appended to the transaction's log.
     pub(super) fn added(&mut self, key: impl FnOnce() -> ChangeKey) {
         self.downgraded = None;
         let Some(newest) = &mut self.newest else { return };
@@ -154,9 +154,11 @@ impl UndoResolver {
         }
     }
 
-    /// Handles an undo row that does not match the newest remaining change. If it directly follows
-    /// the undo of a large object change to the same table row, it reverses another `DBMS_LOB` call
-    /// of that change. Otherwise it is kept until an older change matches it.
+    /// Handles an undo row that does not match the newest remaining change.
+    ///
+    /// The row may directly follow the undo of a large object change to the same table row. It then
+    /// reverses another `DBMS_LOB` call of that change. Any other undo row is kept until an older
+    /// change matches it.
     fn older(
         &mut self,
         undo: &Undo,
@@ -267,8 +269,8 @@ fn standing(marks: Vec<Mark>, fates: &UndoStates) -> Vec<ChangeKey> {
     marks.into_iter().filter_map(change).collect()
 }
 
-/// Undo rows that did not match the newest remaining change and wait to be matched with an older
-/// one, by ROWID.
+/// The undo rows that wait to be matched with an older change, grouped by ROWID. They did not match
+/// the transaction's newest remaining change.
 #[derive(Debug, Default)]
 struct Waiting {
     rows: HashMap<Box<str>, VecDeque<WaitingUndo>>,

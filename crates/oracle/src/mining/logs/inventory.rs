@@ -18,8 +18,8 @@ pub type ThreadLogs = Vec<RedoLog>;
 pub struct InventoryRequest<'a> {
     /// The cursor from which logs are needed.
     pub cursor: &'a Cursor,
-    /// The database's threads. They must be read after the current SCN and before the logs are
-    /// listed. A thread seen as closed then has all its redo up to that SCN in completed logs.
+    /// The database's redo threads. They must be queried after the current SCN and before the logs.
+    /// This order ensures that a closed thread has all its redo up to that SCN in completed logs.
     pub threads: &'a [ThreadState],
     /// The capture mode, which decides whether online logs are mined.
     pub capture: CaptureMode,
@@ -39,8 +39,8 @@ pub struct InventoryRequest<'a> {
 pub struct Inventory {
     /// Logs after the cursor, by thread.
     pub threads: BTreeMap<RedoThread, ThreadLogs>,
-    /// The first SCN at which some thread's redo is in a log that is not listed yet. [`Scn::MAX`]
-    /// if all logs are listed, including the current ones.
+    /// The lowest SCN at which some thread may have redo in a log that the catalog does not list
+    /// yet. [`Scn::MAX`] if all logs are listed, including the current ones.
     pub horizon: Scn,
 }
 
@@ -124,9 +124,11 @@ fn taking_part(listed: &[RedoLog], need: &InventoryRequest<'_>) -> BTreeSet<Redo
     enabled.chain(with_redo.map(|log| log.thread)).collect()
 }
 
-/// Returns true if a log requires its thread to be included, even if the thread is disabled. The
-/// last log of a thread disabled long ago may be listed without an end SCN. Such a log counts only
-/// if the thread was read before.
+/// Returns true if a log's redo thread must be mined because of this log, even if the thread is
+/// disabled.
+///
+/// The last log of a thread that was disabled long ago may be listed without an end SCN. Such a log
+/// counts only if the thread was read before.
 fn holds_redo(log: &RedoLog, cursor: &Cursor) -> bool {
     let was_read = matches!(&cursor.marks, Marks::Threads(it) if it.contains_key(&log.thread));
     log.next > cursor.scn && (log.next != Scn::MAX || was_read)
@@ -157,9 +159,10 @@ const fn is_purged(log: &RedoLog) -> bool {
     matches!(log.place, LogPlace::Archived { is_purged: true })
 }
 
-/// Returns the logs that end after the cursor. A log that ends exactly at the cursor is reread if
-/// it contains the thread's last applied address, because it may have been read up to that SCN
-/// while it was still being written.
+/// Returns a thread's logs that end after the cursor's SCN.
+///
+/// A log that ends exactly at that SCN is included if it contains the thread's last applied redo
+/// address. Such a log may have been read while Oracle was still writing to it.
 fn needed(copies: BTreeMap<u64, &RedoLog>, thread: RedoThread, cursor: &Cursor) -> ThreadLogs {
     let marked = cursor.mark(thread).map(|mark| mark.sequence);
     let is_needed = |log: &&RedoLog| {
@@ -195,9 +198,11 @@ fn purged_error(log: &RedoLog) -> OracleError {
     )
 }
 
-/// Checks that no log is missing before a thread's first listed log. That log must begin at or
-/// before the cursor's SCN, not follow the cursor's redo address, have sequence 1, or follow a log
-/// that ended by the cursor's SCN. In the last case, the thread was closed between the two logs.
+/// Checks that no needed log is missing before a thread's first listed log.
+///
+/// Nothing is missing if the first log begins at or before the cursor, by SCN or by redo address,
+/// or has sequence number 1. Nothing is missing either if the preceding log ended by the cursor's
+/// SCN. In that case, the thread was closed between the two logs.
 fn check_begin(
     logs: &[RedoLog],
     cursor: &Cursor,

@@ -50,8 +50,8 @@ impl Topology {
         self.database.role != Role::Primary
     }
 
-    /// Rejects a stored redo address that names no thread if several threads are enabled, because
-    /// an address is meaningless in another thread's log.
+    /// Rejects a stored redo address that does not name its redo thread, if the database has
+    /// several enabled threads. An address is meaningless in another thread's log.
     ///
     /// # Errors
     /// Fails with CDC-5001.
@@ -146,8 +146,10 @@ pub fn check_role(database: &Database, capture: CaptureMode) -> Result<(), Oracl
     Err(refuse(format!("database {name} has role {role:?} and open mode {mode:?}"), remedy))
 }
 
-/// Returns the enabled threads. Without `cdc.rac.enabled`, only one may be enabled, whether open or
-/// not: an instance may open its thread at any moment, and each thread needs its own position.
+/// Returns the enabled redo threads, and checks their number.
+///
+/// Without `cdc.rac.enabled`, only one thread may be enabled. Closed threads count too, because an
+/// instance may open its thread at any moment and each thread needs its own position.
 ///
 /// # Errors
 /// Fails with CDC-5001 if no thread or too many threads are enabled.

@@ -20,7 +20,8 @@ pub struct Window {
 }
 
 impl Window {
-    /// Creates a window of one log. It grows up to `max_logs` while steps take less than `target`.
+    /// Creates a limit of one log per mining step. The limit grows up to `max_logs` while steps
+    /// take less than `target`.
     pub fn new(max_logs: u32, target: Duration) -> Self {
         Self { logs: 1, max: max_logs.max(1), target, time_outs: 0 }
     }
@@ -30,9 +31,11 @@ impl Window {
         self.logs
     }
 
-    /// Returns the SCN at which the next mining step ends: after the window's number of logs, or at
-    /// `safe_end` if that comes first. Logs are counted by their distinct end SCNs strictly between
-    /// `from` and `safe_end`, across all threads.
+    /// Returns the SCN at which the next mining step ends. The step ends after the allowed number
+    /// of logs, or at `safe_end` if that comes first.
+    ///
+    /// Logs of all threads count if they end strictly between `from` and `safe_end`. Logs with the
+    /// same end SCN count as one.
     pub fn end<'a>(
         &self,
         from: Scn,
@@ -44,7 +47,8 @@ impl Window {
         ends.into_iter().nth(self.logs.saturating_sub(1) as usize).unwrap_or(safe_end)
     }
 
-    /// Records a completed step, and doubles the window if the step was fast.
+    /// Records a completed mining step. If the step was fast, doubles the number of logs that the
+    /// next step may read.
     pub fn completed(&mut self, took: Duration) {
         self.time_outs = 0;
         if took < self.target {
@@ -52,7 +56,8 @@ impl Window {
         }
     }
 
-    /// Halves the window after a step timed out or exhausted the server's memory.
+    /// Halves the number of logs per mining step, after a step timed out or exhausted the server's
+    /// memory.
     ///
     /// # Errors
     /// Fails with CDC-4003 after three such steps in a row on a single log.

@@ -8,10 +8,11 @@ use crate::RedoRow;
 pub enum StagedRow {
     /// A row as LogMiner returned it.
     Whole(RedoRow),
-    /// A ROLLBACK row whose transaction ID lacks its sequence, so that only the undo slot
-    /// identified the transaction. The row alone does not end the transaction, because some servers
-    /// also write such a row after a rollback to a savepoint. The transaction has ended if all its
-    /// changes were undone.
+    /// A ROLLBACK row whose transaction ID lacks its sequence number, so that only the undo slot
+    /// identified the transaction.
+    ///
+    /// The row alone does not end the transaction, because some servers also write such a row after
+    /// a rollback to a savepoint. The transaction has ended if all its changes were undone.
     PartialRollback(RedoRow),
 }
 

@@ -91,7 +91,7 @@ struct Run {
     fake: Fake,
     miner: Miner,
     threads: BTreeMap<u32, Driven>,
-    /// For each row without an address, by SCN, whether it has been seen.
+    /// Whether each redo row without an address has been seen, keyed by the row's SCN.
     without_address: BTreeMap<u64, bool>,
     number: u32,
     retries: u32,
@@ -210,7 +210,8 @@ impl Run {
         }
     }
 
-    /// Ends a thread's log, after writing its pending statement and strands.
+    /// Ends a thread's current log, after writing the thread's unfinished statement and privately
+    /// buffered redo to it.
     fn end_log(&mut self, thread: u32) -> u64 {
         self.end_switch(thread);
         self.end_statement(thread);
@@ -260,7 +261,8 @@ impl Run {
         self.miner = miner_with(&mut self.fake, from(cursor), self.settings.clone());
     }
 
-    /// Reads a step. Applies its rows and returns `None`, or returns any other result.
+    /// Reads one mining step. If the step has rows, applies them and returns `None`. Otherwise
+    /// returns the step's result.
     fn step(&mut self) -> Option<Step> {
         let step = super::step(&mut self.miner, &mut self.fake).unwrap();
         let Step::Rows(mut step) = step else {

@@ -247,7 +247,7 @@ fn safe_end_depends_on_capture_mode_and_role() {
     assert_eq!(end(Asked::online(at(100), 1), &behind, false), Scn(300));
 }
 
-/// The copies of a log that exist.
+/// The combination of copies in which a redo log exists in the test's catalog.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Copies {
     None,

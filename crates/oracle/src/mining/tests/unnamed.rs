@@ -18,7 +18,7 @@ fn write_unnamed(fake: &mut Fake) -> RedoRow {
     row
 }
 
-/// Returns a fake whose first log holds a dictionary.
+/// Returns a fake database whose first redo log contains a LogMiner dictionary.
 fn with_dictionary() -> Fake {
     let mut fake = Fake::new(1);
     fake.switch(1);

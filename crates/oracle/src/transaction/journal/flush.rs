@@ -48,8 +48,8 @@ impl<'a> ChunkRecords<'a> {
         }
     }
 
-    /// Returns the table versions referred to by the changes written since the last call. They must
-    /// be stored, because a start that restores the chunk needs them.
+    /// Returns the table versions that the changes written since the last call refer to. The caller
+    /// must store these versions, because restoring the journal chunk after a restart needs them.
     pub fn take_versions(&mut self) -> BTreeSet<(Arc<TableName>, u32)> {
         std::mem::take(&mut self.versions)
     }

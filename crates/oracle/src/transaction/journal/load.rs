@@ -46,9 +46,9 @@ type ChunkId = (TransactionKey, u32);
 /// Counts of the unneeded journal chunks, by reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StaleChunks {
-    /// Chunks written by a run that stored no position.
+    /// Number of journal chunks written by a task run that never stored a position.
     pub unacknowledged: u64,
-    /// Chunks that a later run wrote again.
+    /// Number of journal chunks that a later task run wrote again.
     pub superseded: u64,
     /// Number of chunks whose rows will all be read from the redo again.
     pub mined_again: u64,
@@ -65,16 +65,16 @@ pub struct Returning {
     pub user: Option<String>,
     /// The SCN at which the transaction began.
     pub first: Scn,
-    /// The SCN at which its last chunk ends.
+    /// The SCN at which the transaction's last journal chunk ends.
     pub last: Scn,
-    /// Number of chunks.
+    /// Number of the transaction's chunks in the journal topic.
     pub chunks: usize,
-    /// Number of changes in those chunks.
+    /// Number of changes in the transaction's journal chunks.
     pub changes: u64,
 }
 
-/// The journal chunks that are valid for the stored position. It returns their changes and undo
-/// rows during the second pass over the topic.
+/// The journal chunks that are valid for the stored position. The plan returns the changes and undo
+/// rows of these chunks during the second pass over the journal topic.
 #[derive(Debug)]
 pub struct JournalPlan {
     /// Valid chunks that have not been read yet.
@@ -91,7 +91,8 @@ impl JournalIndex {
         Self { server: server.into(), chunks: BTreeMap::new() }
     }
 
-    /// Indexes a record. `place` is its offset in the topic.
+    /// Adds a record of the journal topic to the index. `place` is the record's offset in the
+    /// topic.
     ///
     /// # Errors
     /// Fails with CDC-4002 if the record cannot be parsed.
@@ -204,9 +205,10 @@ impl JournalPlan {
         Ok(())
     }
 
-    /// Returns tombstones for the journal chunks that are no longer needed. They must be the task's
-    /// first records and carry the position as it was loaded, before any record with this run's
-    /// journal generation.
+    /// Returns tombstones for the journal chunks that are no longer needed.
+    ///
+    /// The task must emit these tombstones first, with the position that it loaded at startup. They
+    /// must precede every record whose position has this run's journal generation.
     pub fn tombstones(&self) -> &[JournalRecord] {
         &self.tombstones
     }
@@ -288,8 +290,10 @@ impl JournalPlan {
         }
     }
 
-    /// Returns the journal for this run's generation, after the second pass. The caller must then
-    /// mark the [`transactions`](Self::transactions) as journaled in the buffer.
+    /// Returns the journal for this task run. Call it after the second pass over the journal topic.
+    ///
+    /// The caller must then mark the [`transactions`](Self::transactions) as journaled in the
+    /// buffer.
     ///
     /// # Errors
     /// Fails with CDC-4002 if a valid chunk was not seen in the second pass.
@@ -310,12 +314,14 @@ const fn place(point: RedoPoint) -> (Scn, Option<RedoAddress>) {
     (point.scn, point.address)
 }
 
-/// Returns true if a restart mines all of a chunk's rows again.
+/// Returns true if a restart reads all rows of a journal chunk from the redo again.
 ///
-/// Without an address, the SCN can prove that only for a whole transaction: none of its rows is
-/// older than its START, or than its first row if no START was read. A transaction that began
-/// before the resume point may have late redo with an earlier SCN. Its chunks are then used, and
-/// their rows are skipped when they are mined.
+/// Without a redo address, SCNs can prove this only for a whole transaction. No row is older than
+/// the transaction's START row, or than its first row if no START row was read.
+///
+/// A transaction that began before the resume point may have redo that reached the log late, with
+/// an earlier SCN. The chunks of such a transaction are therefore restored, and their rows are
+/// skipped when they are mined again.
 fn is_mined_again(head: &ChunkHead, resume: &RedoPoint) -> bool {
     match head.first.address.zip(resume.address) {
         Some((first, resume)) => first >= resume,

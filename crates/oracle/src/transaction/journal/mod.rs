@@ -73,23 +73,26 @@ pub struct Journal {
 pub(super) struct Journaled {
     /// The generation (task run) that wrote each chunk, indexed by chunk number.
     pub(super) chunks: Vec<u64>,
-    /// The end of the last chunk.
+    /// The redo position at which the transaction's last journal chunk ends.
     pub(super) last: RedoPoint,
     /// Number of journaled changes.
     pub(super) changes: u64,
-    /// Time of the last chunk, or of the task's start for a restored transaction.
+    /// Time at which the transaction's last journal chunk was written. For a transaction restored
+    /// from the journal, this is initially the task's start time.
     pub(super) written: Instant,
     /// The extent of the rows restored from the journal at startup, by thread.
     pub(super) restored: BTreeMap<RedoThread, Restored>,
 }
 
-/// The extent of a transaction's restored rows in one thread.
+/// The point up to which a transaction's rows in one redo thread were restored from the journal
+/// topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Restored {
     /// The address of the last restored row.
     pub(super) through: RedoAddress,
-    /// Number of restored rows at that address. An array DELETE yields many rows with one address,
-    /// and a chunk may end between them. Only the remaining ones must be taken from the redo.
+    /// Number of restored rows at the redo address `through`. An array DELETE yields many rows with
+    /// one address, and a journal chunk may end between them. Only the rows that were not restored
+    /// must be taken from the redo.
     pub(super) rows: u64,
 }
 
@@ -138,9 +141,10 @@ impl Journal {
         Self { settings, generation, open, ended: BTreeMap::new() }
     }
 
-    /// Returns true if an open transaction is in the journal. A ROLLBACK row whose transaction ID
-    /// lacks its sequence does not end such a transaction, because its chunks cannot be removed
-    /// atomically.
+    /// Returns true if an open transaction has chunks in the journal topic.
+    ///
+    /// A ROLLBACK row whose transaction ID lacks its sequence number does not end such a
+    /// transaction, because the chunks cannot be removed atomically.
     pub fn contains(&self, key: TransactionKey) -> bool {
         self.open.contains_key(&key)
     }
@@ -163,8 +167,11 @@ impl Journal {
         restored.zip(row.address).is_some_and(|(restored, address)| restored.has(address))
     }
 
-    /// Returns true if a piece of a large value belongs to a change that came from the journal. Pieces share
-    /// addresses with each other and with their row change, so they are not counted.
+    /// Returns true if a redo row with a piece of a large object belongs to a change that was
+    /// restored from the journal topic.
+    ///
+    /// Unlike `has_row`, this method does not count rows, because pieces share redo addresses with
+    /// each other and with their row change.
     pub(crate) fn has_piece(&self, key: TransactionKey, row: &RedoPoint) -> bool {
         let restored = self.open.get(&key).and_then(|it| it.restored.get(&row.thread));
         restored.zip(row.address).is_some_and(|(restored, address)| address <= restored.through)
@@ -224,16 +231,17 @@ impl Journal {
         self.ended.insert(key, ended);
     }
 
-    /// Returns the tombstones for a transaction that was rolled back. They must carry the position
-    /// from before its ROLLBACK row, so that a start that finds some of the chunks also mines that
-    /// row.
+    /// Returns the tombstones for the journal chunks of a transaction that was rolled back.
+    ///
+    /// The tombstones must carry the position from before the ROLLBACK row. A restart that still
+    /// finds some of the chunks then reads that row again.
     pub fn rolled_back(&mut self, key: TransactionKey) -> Vec<JournalRecord> {
         let journaled = self.open.remove(&key);
         journaled.map_or_else(Vec::new, |journaled| self.tombstones_of(key, &journaled.chunks))
     }
 
-    /// Returns the ended transactions whose chunks cannot be deleted until a stored position
-    /// reflects the end.
+    /// Returns the committed or discarded transactions that still have journal chunks. The chunks
+    /// can be deleted only after a stored position records the commit or the discard.
     pub fn ended(&self) -> impl Iterator<Item = (TransactionKey, End)> + '_ {
         self.ended.iter().map(|(key, ended)| (*key, ended.end))
     }

@@ -27,9 +27,11 @@ impl Payload {
         (self.events, self.undos)
     }
 
-    /// Adds a frame (a change or undo row) if it fits, and returns whether it did. All frames of a
-    /// chunk belong to one thread, and a chunk may exceed `limit` bytes only if it has a single
-    /// frame.
+    /// Adds a frame (a change or undo row) to the chunk, and returns true if the frame was
+    /// accepted.
+    ///
+    /// All frames of a chunk must belong to one redo thread. Only a chunk with a single frame may
+    /// exceed `limit` bytes.
     pub(crate) fn push(&mut self, frame: &Frame, limit: usize) -> bool {
         let (length, at) = (self.frames.len(), begin(frame));
         let first = self.span.map_or(at, |(first, _)| first);

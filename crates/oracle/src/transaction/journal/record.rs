@@ -15,7 +15,8 @@ const VERSION: u64 = 2;
 
 /// A record of the journal topic, which is compacted and has one partition.
 ///
-/// It must carry the position from before the call that created it.
+/// The record must be emitted with the source position that was current before the record was
+/// created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JournalRecord {
     /// The chunk's key, as JSON.
@@ -24,7 +25,8 @@ pub struct JournalRecord {
     pub value: Option<Vec<u8>>,
 }
 
-/// The key of a journal chunk, which is one record with a part of an open transaction.
+/// The key of a journal chunk. A chunk is one record of the journal topic and contains part of an
+/// open transaction.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ChunkKey {
     /// `cdc.topic.prefix` of the connector that wrote the chunk.

@@ -21,7 +21,8 @@ pub enum LobMode {
     Skip,
     /// Values that are complete in the redo are delivered.
     Inline,
-    /// Like `Inline`, but missing values are read from the table after the commit.
+    /// Values that are complete in the redo are delivered, and missing values are read from the
+    /// table after the commit.
     Reselect,
 }
 
@@ -34,9 +35,11 @@ pub struct LobSettings {
     pub max_bytes: u64,
 }
 
-/// Assembles row changes from the redo rows that write their large objects. Each transaction has at
-/// most one open change, whose pieces are still arriving. An open change follows all changes
-/// already returned for its transaction, and a restart must read it from its first row.
+/// Assembles row changes from the redo rows that write their large objects.
+///
+/// Each transaction has at most one unfinished change, whose pieces are still arriving. That change
+/// follows all changes already returned for the transaction. A restart must read the redo from the
+/// first row of the unfinished change.
 #[derive(Debug)]
 pub struct LobAssembler {
     keeping: ContentLimit,
@@ -57,11 +60,12 @@ struct Assembly {
 struct Locator {
     change: Change,
     head: Option<LobHead>,
-    /// Whether no row has followed the locator yet.
+    /// Whether no large object row has used this locator yet.
     is_fresh: bool,
 }
 
-/// A large object row, completed with the information from its locator.
+/// A redo row that writes a large object, with missing information filled in from the preceding
+/// locator row.
 struct Located {
     /// The change to start assembling if the row does not belong to the one in progress.
     change: Change,
@@ -116,8 +120,10 @@ impl LobAssembler {
         self.transactions.entry(key).or_default().lob(piece, keeping)
     }
 
-    /// Handles a row that ends a statement. Finishes and returns the change being assembled, if the
-    /// row may belong to it. The change is then exactly one statement, which one undo row removes.
+    /// Handles a redo row that ends a statement. If the row may belong to the change being
+    /// assembled, finishes and returns that change.
+    ///
+    /// The returned change covers exactly one statement, so one undo row removes it.
     pub(crate) fn end(
         &mut self,
         key: TransactionKey,
@@ -270,8 +276,10 @@ impl Assembly {
 }
 
 impl Locator {
-    /// Returns the redo position at which a change starts: that of this locator row if it is still
-    /// unused and has an address, and otherwise `at`, the change's first row.
+    /// Returns the redo position at which a large object change starts.
+    ///
+    /// This is the position of the locator row if that row is still unused and has a redo address.
+    /// Otherwise it is `at`, the position of the change's first row.
     fn begin(&self, is_fresh: bool, at: RedoPoint) -> RedoPoint {
         if is_fresh && self.change.at.address.is_some() { self.change.at } else { at }
     }

@@ -84,8 +84,8 @@ impl OpenChange {
         texts as u64 + self.written.iter().map(|lob| lob.content.bytes()).sum::<u64>()
     }
 
-    /// Returns true if a large object row belongs to this change. `change` is the change made from
-    /// that row.
+    /// Returns true if a redo row that writes a large object belongs to this unfinished change. The
+    /// arguments are the parsed parts of that row.
     ///
     /// A write at offset 1 to an object that was already written belongs to another statement.
     pub(crate) fn takes(&self, change: &Change, head: &LobHead, edit: &LobEdit) -> bool {
@@ -187,8 +187,8 @@ impl OpenChange {
             && self.is_same_row(&update.before)
     }
 
-    /// Takes the values and the ROWID from the UPDATE that completes this change. Objects already
-    /// written by pieces are kept, because the UPDATE has only their locators.
+    /// Copies the values and the ROWID from the UPDATE that completes this change. Large objects
+    /// that earlier redo rows wrote keep their content, because the UPDATE has only their locators.
     pub(crate) fn complete(&mut self, update: RowPiece) {
         self.change.row_id = update.change.row_id;
         for LobAssignment { target, value } in update.lobs {

@@ -16,8 +16,8 @@ pub(crate) enum LobContent {
     Text(KnownRanges<Characters>),
     /// A BLOB.
     Bytes(KnownRanges<Vec<u8>>),
-    /// The content exceeds the limit. Only its ranges are tracked, to tell whether the value would
-    /// be complete.
+    /// The content exceeds the size limit and was discarded. Only the written ranges are tracked,
+    /// to determine whether the value would have been complete.
     TooLarge(KnownRanges<Blank>),
     /// An XML document or extended string whose last piece has not arrived.
     Appending(Appended),
@@ -25,7 +25,7 @@ pub(crate) enum LobContent {
     Undecodable(String),
 }
 
-/// The pieces of a value so far.
+/// The pieces of an XML document or extended string that have arrived so far.
 #[derive(Clone, Debug)]
 pub(crate) enum Appended {
     Nothing,
@@ -66,7 +66,7 @@ impl Appended {
 }
 
 impl LobContent {
-    /// Returns the content of an existing value that is not in the redo.
+    /// Returns unknown content, for a large object whose existing value is not in the redo.
     pub(crate) const fn unseen(kind: LobKind) -> Self {
         match kind {
             LobKind::Text | LobKind::String => Self::Text(KnownRanges::unknown()),
@@ -184,7 +184,8 @@ fn filled<R: Run>(ranges: &KnownRanges<R>, edit: &LobEdit) -> u64 {
     }
 }
 
-/// Applies an edit; the error says what is wrong with it.
+/// Applies an edit to the known ranges of a large object. Returns a description of the problem if
+/// the edit is invalid.
 fn edit_ranges<R: Run>(
     mut ranges: KnownRanges<R>,
     edit: LobEdit,

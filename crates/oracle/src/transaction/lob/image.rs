@@ -11,7 +11,7 @@ pub enum ImageValue {
     Bytes(Vec<u8>),
 }
 
-/// Named values of one row.
+/// The column names and values of one table row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RowImage(Vec<(String, ImageValue)>);
 

@@ -50,8 +50,8 @@ pub struct LobAssignment {
     pub value: LobLiteral,
 }
 
-/// An INSERT or UPDATE of a table with large objects, as input for assembling a change. Undo rows
-/// are not passed this way; they finish the change being assembled instead.
+/// An INSERT or UPDATE of a table with large objects, as input for assembling a change. An undo row
+/// is never a `RowPiece`; it finishes the change being assembled instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowPiece {
     /// The change made from this row.
@@ -76,11 +76,11 @@ pub struct LobHead {
 /// A `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE` or locator row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobPiece {
-    /// The change to start if this row belongs to no other: an UPDATE with the PL/SQL block as its
-    /// SQL and the ROWID that LogMiner reported.
+    /// The change to start if this redo row does not belong to the change being assembled. It is an
+    /// UPDATE whose SQL is the PL/SQL block and whose ROWID is the one that LogMiner reported.
     pub change: Change,
-    /// The object that the block writes. `None` for a bare call, which uses the preceding locator,
-    /// and for a locator row without SQL.
+    /// The large object that the PL/SQL block writes. `None` for a `DBMS_LOB` call that relies on
+    /// the preceding locator row, and for a locator row without SQL.
     pub head: Option<LobHead>,
     /// The operation on the object.
     pub edit: LobEdit,
@@ -121,11 +121,12 @@ pub enum LobEdit {
     End,
     /// A rollback row, after which the object's content is unknown.
     Undo,
-    /// A row that cannot be decoded. Holds the reason, without values.
+    /// A redo row that cannot be decoded. The string gives the reason and contains no column
+    /// values.
     NotUnderstood(String),
 }
 
-/// The buffer of a write.
+/// The data that a `DBMS_LOB.WRITE` call writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LobData {
     /// Text for a CLOB or NCLOB.

@@ -81,7 +81,7 @@ impl<R: Run> KnownRanges<R> {
         KnownRanges { runs, length: self.length }
     }
 
-    /// Forgets everything from `offset` on.
+    /// Discards the known content from `offset` to the end of the large object.
     fn cut(&mut self, offset: u64) {
         self.runs.retain(|(start, _)| *start < offset);
         if let Some((start, run)) = self.runs.last_mut() {
@@ -120,7 +120,8 @@ fn join<R: Run>(touched: Vec<(u64, R)>, start: u64, content: R) -> (u64, R) {
     joined
 }
 
-/// Returns the part after offset `end` of content that begins at offset `at`.
+/// Returns the part of `run` that lies after offset `end` in the large object. `run` begins at
+/// offset `at`.
 fn after<R: Run>(mut run: R, at: u64, end: u64) -> R {
     run.split_off(end.saturating_sub(at))
 }

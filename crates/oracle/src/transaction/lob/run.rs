@@ -12,7 +12,7 @@ pub(crate) trait Run: Clone {
     /// Returns the memory used by the content, in bytes.
     fn bytes(&self) -> u64;
 
-    /// Appends a part.
+    /// Appends another part of the large object to this part.
     fn append(&mut self, other: Self);
 
     /// Truncates the part to `units` units and returns the rest.

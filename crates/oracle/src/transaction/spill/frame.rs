@@ -95,7 +95,7 @@ impl TableDictionary {
         self.names.is_empty()
     }
 
-    /// Writes all names.
+    /// Appends the encoded names of all tables in the dictionary to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_number(self.names.len() as u64, out);
         for name in &self.names {
@@ -222,7 +222,7 @@ pub(crate) struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Reads the front of a payload.
+    /// Decodes the identifying fields at the start of a frame's payload.
     pub(crate) fn of(payload: &'a [u8]) -> Result<Self, FrameError> {
         head(&mut Bytes(payload)).ok_or(FrameError::Content)
     }

@@ -16,7 +16,7 @@ const WRITE_BYTES: usize = if cfg!(test) { 300 } else { 64 << 10 };
 /// Approximate size in bytes of the blocks in which the log is read backwards.
 const BLOCK_BYTES: u64 = if cfg!(test) { 400 } else { 64 << 10 };
 
-/// Buffer size in bytes from which the buffer grows twofold instead of fourfold.
+/// Size in bytes at which the in-memory buffer switches from growing fourfold to growing twofold.
 const MANY_BYTES: usize = if cfg!(test) { 100 } else { 8 << 10 };
 
 /// Approximate size of a change without its SQL, in bytes.
@@ -99,7 +99,7 @@ impl FrameLog {
     }
 
     /// Grows a small buffer fourfold instead of twofold. Most transactions have only a few changes,
-    /// and this avoids a copy for each.
+    /// and faster growth avoids reallocating the buffer for each change.
     fn make_room(&mut self, more: usize) {
         let (length, capacity) = (self.memory.len(), self.memory.capacity());
         if (1..MANY_BYTES).contains(&length) && length + HEAD_BYTES + more > capacity {
@@ -115,7 +115,8 @@ impl FrameLog {
         }
     }
 
-    /// Returns true if the log is spilled and has buffered enough for another write.
+    /// Returns true if the log has a spill file and has buffered enough bytes in memory for another
+    /// write to that file.
     pub(crate) const fn is_write_due(&self) -> bool {
         self.file.is_some() && self.memory.len() >= WRITE_BYTES
     }

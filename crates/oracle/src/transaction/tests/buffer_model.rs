@@ -84,7 +84,7 @@ enum Event {
         row: u8,
         is_other_table: bool,
     },
-    /// Undo rows for this many of the newest changes, as a server writes them.
+    /// A rollback to a savepoint, which writes undo rows for this many of the newest changes.
     Savepoint(u8),
     Journal,
     PartialRollback,
@@ -127,7 +127,7 @@ struct Model {
     unmatched: u64,
     /// ROWID of the newest change, if the last event undid it only partly (downgraded it).
     downgraded: Option<Box<str>>,
-    /// The frames since the last journal flush. `all` holds every frame.
+    /// The changes and undo rows added since the last write to the journal.
     frames: Vec<Frame>,
     all: Vec<Frame>,
 }

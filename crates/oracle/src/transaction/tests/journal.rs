@@ -46,7 +46,7 @@ fn undo(block: u64, of: u64) -> Undo {
     Undo { at: at(block), verb: Verb::Delete, table, row_id }
 }
 
-/// A buffer and a journal as a task has them.
+/// A transaction buffer and a journal, paired as in a running task.
 struct Held {
     buffer: Buffer,
     journal: Journal,

@@ -69,7 +69,7 @@ struct Cluster {
     topic: Vec<JournalRecord>,
     /// The number of the run that wrote each record of the topic.
     starts: Vec<usize>,
-    /// The runs that stored a position.
+    /// The numbers of the task runs that stored a position.
     acknowledged: BTreeSet<usize>,
     published: Published,
 }

@@ -163,7 +163,7 @@ pub(crate) struct Task {
     /// Rows that have not been applied yet.
     rows: std::vec::IntoIter<Row>,
     pub(crate) given: Vec<Given>,
-    /// Number of records that the task knows to be stored.
+    /// Number of emitted records whose positions the task knows to be stored.
     pub(crate) stored: usize,
     now: Instant,
     broken: Broken,

@@ -74,7 +74,8 @@ fn step() -> impl Strategy<Value = Step> {
     })
 }
 
-/// Values in the table, ASCII, so that a unit is a byte.
+/// The large object values in the simulated table. The values are ASCII, so character offsets equal
+/// byte offsets.
 #[derive(Clone, Debug)]
 struct Table(HashMap<(usize, &'static str), Vec<u8>>);
 

@@ -212,7 +212,8 @@ fn bind(column: &str, trims: bool) -> Vec<Row> {
     rows
 }
 
-/// Returns the rows of `bind` for BasicFile storage, which has a locator row before the trim.
+/// Returns the redo rows for a value set through a bind variable in BasicFile storage, which writes
+/// a locator row before the trim.
 fn bind_basic(column: &str) -> Vec<Row> {
     [bind(column, false), vec![internal(PLACEHOLDER), trim(column, 11)]].concat()
 }
