@@ -47,9 +47,10 @@ pub fn logs_with_dictionary(
     Ok(inventory.logs().filter(|log| log.first < plan.mined_until).cloned().collect())
 }
 
-/// Returns the first SCN of the newest usable dictionary build in the redo. A build is usable if it
-/// was complete at `start` and its first and last logs are readable. A build may span several logs
-/// of one thread.
+/// Returns the first SCN of the newest usable dictionary build in the redo.
+///
+/// A build is usable if it was complete at `start` and its first and last logs are readable. A
+/// build may span several logs of one thread.
 fn newest_build(listed: &[RedoLog], start: Scn) -> Option<Scn> {
     let is_readable = |log: &&RedoLog| log.place == LogPlace::Archived { is_purged: false };
     let complete = listed.iter().filter(|log| log.ends_dictionary && log.next <= start);

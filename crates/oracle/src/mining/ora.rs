@@ -62,9 +62,10 @@ impl OraClasses {
         known.map_or(ErrorClass::Unknown, |(_, class)| *class)
     }
 
-    /// Classifies a database error message by its first ORA code. If that code is ORA-00604, the
-    /// next different code is used, because ORA-00604 wraps errors as different as a missing log
-    /// and a lost connection.
+    /// Classifies a database error message by its first ORA code.
+    ///
+    /// If that code is ORA-00604, the next different code is used, because ORA-00604 wraps errors
+    /// as different as a missing log and a lost connection.
     pub fn read(&self, message: impl Into<String>) -> SessionError {
         let message = message.into();
         let code = deciding_code(&message);

@@ -90,9 +90,10 @@ pub(super) struct Journaled {
 pub(super) struct Restored {
     /// The address of the last restored row.
     pub(super) through: RedoAddress,
-    /// Number of restored rows at the redo address `through`. An array DELETE yields many rows with
-    /// one address, and a journal chunk may end between them. Only the rows that were not restored
-    /// must be taken from the redo.
+    /// Number of restored rows at the redo address `through`.
+    ///
+    /// An array DELETE yields many rows with one address, and a journal chunk may end between them.
+    /// Only the rows that were not restored must be taken from the redo.
     pub(super) rows: u64,
 }
 
