@@ -18,10 +18,12 @@ pub enum Address {
 }
 
 impl Address {
-    /// Reads a URL. As in the databases' own clients, environment variables supply what it omits.
+    /// Parses a database URL. As in the databases' own clients, environment variables supply the
+    /// parts that the URL omits.
     ///
     /// # Errors
-    /// As [`Self::of`].
+    /// Returns the reason that the URL is invalid, such as "it has no user". The text never quotes
+    /// a password.
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::of(&DatabaseUrl::parse(text)?, &|name| std::env::var(name).ok())
     }
@@ -34,10 +36,11 @@ impl Address {
         }
     }
 
-    /// Interprets the parts of a URL. `environment` looks up variables such as `PGPASSWORD`.
+    /// Builds an address from a parsed URL. `environment` looks up variables such as `PGPASSWORD`.
     ///
     /// # Errors
-    /// A clause about the URL, such as "it has no user". It never quotes a password.
+    /// Returns the reason that the URL is invalid, such as "it has no user". The text never quotes
+    /// a password.
     pub fn of(
         url: &DatabaseUrl,
         environment: &dyn Fn(&str) -> Option<String>,

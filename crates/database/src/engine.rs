@@ -29,8 +29,10 @@ impl Engine {
     }
 }
 
-/// Returns a string literal in which a backslash is text. It is for PostgreSQL's replication
-/// commands, and for sessions with `standard_conforming_strings` or `NO_BACKSLASH_ESCAPES`.
+/// Quotes `text` as a standard SQL string literal, in which a backslash is an ordinary character.
+///
+/// Use it for PostgreSQL's replication commands, and for sessions with
+/// `standard_conforming_strings` or `NO_BACKSLASH_ESCAPES`.
 pub fn standard_literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

@@ -12,7 +12,8 @@ use crate::{Address, Engine, Fields, TextRows, mysql, postgres, texts};
 /// it.
 const LOCK_TIMEOUT_SECONDS: u64 = 5;
 
-/// The time that a server gets to report its own statement timeout.
+/// The extra time that the client waits after the statement timeout, so that the server can report
+/// the timeout first.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
@@ -41,7 +42,7 @@ pub enum Cause {
 /// The error for a failed login or statement.
 #[derive(Clone, Debug)]
 pub struct Error {
-    /// The reason.
+    /// The category of the failure.
     pub cause: Cause,
     /// The error code, which the source connector of this engine also uses.
     pub code: &'static str,
@@ -128,10 +129,10 @@ impl ReadOnlySession {
         }
     }
 
-    /// Runs a statement and passes on each row as it arrives.
+    /// Runs a statement, and calls `take` with each row as it arrives.
     ///
     /// # Errors
-    /// As [`Self::rows`].
+    /// If the statement fails or the connection breaks.
     pub async fn each(&mut self, sql: &str, take: &mut dyn FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
             Link::Postgres(session) => postgres_rows(session, sql, self.timeout, take).await,
@@ -153,7 +154,7 @@ impl ReadOnlySession {
     /// Returns the first field of a query's first row, or an empty string.
     ///
     /// # Errors
-    /// As [`Self::rows`].
+    /// If the statement fails or the connection breaks.
     pub async fn value(&mut self, sql: &str) -> Result<String, Error> {
         Ok(self.rows(sql).await?.into_iter().flatten().next().unwrap_or_default())
     }

@@ -2,7 +2,8 @@
 
 use percent_encoding::percent_decode_str;
 
-/// `SCHEME://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE][?NAME=VALUE&…]`, decoded. Absent parts are empty.
+/// The decoded parts of a URL of the form
+/// `SCHEME://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE][?NAME=VALUE&…]`. Absent parts are empty.
 #[derive(Clone, PartialEq, Eq, Default)]
 #[cfg_attr(test, derive(Debug))]
 #[expect(missing_docs, reason = "the parts of the syntax above")]
@@ -20,7 +21,7 @@ impl DatabaseUrl {
     /// Splits a URL, which may begin with `jdbc:`.
     ///
     /// # Errors
-    /// A clause about the URL, such as "it has no scheme".
+    /// Returns the reason that the URL is invalid, such as "it has no scheme".
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let text = text.strip_prefix("jdbc:").unwrap_or(text);

@@ -1,4 +1,4 @@
-//! The connector for MySQL and MariaDB: its configuration, and its answers to operators.
+//! The connector for MySQL and MariaDB: its configuration, and its handling of operator requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use highwater_database::mysql::reader::Malformed;
 
 use crate::name::check_condition;
 
-/// Stable codes. `highwater explain CODE` describes each.
+/// The connector's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
     pub use highwater_database::mysql::code::*;
@@ -32,7 +32,7 @@ pub mod code {
     pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
 }
 
-/// The constants that the shared life cycle needs.
+/// The MySQL-specific constants for the source life cycle that all database connectors share.
 pub(crate) const DIALECT: &Dialect = &Dialect {
     config_code: code::CONFIG,
     connection_code: code::CONNECTION,

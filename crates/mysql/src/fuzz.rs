@@ -1,4 +1,5 @@
-//! Fuzz entries (rule T5). Each takes any bytes; a panic, or much memory for little input, is a fault.
+//! Fuzz targets for the parsers (rule T5). Each target accepts arbitrary bytes. A panic, or high
+//! memory use for a small input, is a bug.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Table names, and the check of SQL conditions.
+//! Qualified table names, and validation of user-supplied SQL conditions.
 
 use std::fmt;
 
@@ -7,7 +7,8 @@ use highwater_connector::qualified_name;
 use highwater_database::Engine;
 use serde::{Deserialize, Serialize};
 
-/// A table and its database. It is displayed as in table descriptions and streams.
+/// A table name qualified by its database. `Display` gives the form used in table descriptions and
+/// streams.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TableName {
     pub(crate) database: String,

@@ -48,7 +48,8 @@ impl MySqlSource {
         Ok(())
     }
 
-    /// Handles one transaction or waits up to `wait` for one, within a long step.
+    /// Processes one transaction, or waits up to `wait` for one, and then runs the task's periodic
+    /// work. Long operations such as snapshot reads call this method.
     pub(crate) async fn read_and_tick(&mut self, wait: Duration) -> Result<()> {
         if !self.log.step(&mut self.cx, &mut self.tracker).await? {
             self.cx.flush().await?;

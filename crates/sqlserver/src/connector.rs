@@ -1,4 +1,4 @@
-//! The connector for SQL Server: its configuration, and its answers to operators.
+//! The connector for SQL Server: its configuration, and its handling of operator requests.
 
 use std::collections::BTreeMap;
 

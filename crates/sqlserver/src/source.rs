@@ -1,4 +1,5 @@
-//! The running reader of one database: windows of changes, and snapshot chunks between them.
+//! The running source for one database. It alternates between polling the change tables and reading
+//! snapshot chunks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ impl CapturedTables<TableName> for SqlServer {
         self.tables.keys().cloned().collect()
     }
 
-    /// Debezium's patterns match `database.schema.table`.
+    /// Returns the table's names for matching against patterns. Debezium's patterns are matched
+    /// against `database.schema.table`.
     fn pattern_names(&self, name: &TableName) -> Vec<String> {
         vec![self.settings.full_name(&name.plain()), name.plain()]
     }
@@ -49,7 +51,8 @@ impl DatabaseSource for SqlServer {
     type TableState = TableState;
     type Header = ();
     type Entry = Entry;
-    /// A time on the server's clock. No query returns the end of the transaction log.
+    /// The end of the log, represented as a time on the server's clock, because no query returns
+    /// the last LSN of the transaction log.
     type LogEnd = i64;
 
     const OPENS_WHEN_COMPLETE: bool = true;
@@ -95,7 +98,8 @@ impl DatabaseSource for SqlServer {
         self.follow_catalog().await.map(drop)
     }
 
-    /// Keeps the descriptions in this database's range of versions.
+    /// Returns the stored table descriptions that belong to this database, with `version_base`
+    /// subtracted from their versions. Each database has its own range of version numbers.
     fn own_descriptions(
         settings: &Settings,
         stored: Vec<TableDescription>,

@@ -1,4 +1,4 @@
-//! Packets and text queries.
+//! A MySQL protocol connection, which exchanges packets and runs text queries.
 
 use std::time::Duration;
 
@@ -11,10 +11,12 @@ use super::Flavor;
 use super::error::{code, connection};
 use super::reader::{Malformed, Parsed, Reader, little_endian, lossy};
 
-/// The length of a packet that the next packet continues.
+/// The maximum payload length of a packet. A packet of this length means that the message continues
+/// in the next packet.
 const MAX_PACKET: usize = 0xFF_FFFF;
 
-/// The largest `max_allowed_packet`, with room for the lengths of a row's fields.
+/// The maximum size of a message in bytes: the largest possible `max_allowed_packet`, plus room for
+/// the length prefixes of a row's fields.
 const MAX_MESSAGE: usize = (1 << 30) + (1 << 20);
 
 const READ_BYTES: usize = 256 << 10;
@@ -47,18 +49,20 @@ impl Row {
         self.0.get(index).and_then(Option::as_deref).unwrap_or_default()
     }
 
-    /// Parses a field. NULL and other text give the default.
+    /// Parses the field at `index` as a number. Returns `T::default()` if the field is NULL or
+    /// cannot be parsed.
     pub fn number<T: std::str::FromStr + Default>(&self, index: usize) -> T {
         self.text(index).parse().unwrap_or_default()
     }
 }
 
-/// A request failed.
+/// The error from a failed request to a MySQL or MariaDB server.
 #[derive(Debug)]
 pub enum ClientError {
     /// The server's error number and message. The connection is still usable.
     Server(u16, String),
-    /// Any other error. The connection may be broken.
+    /// An error that the server did not report, such as a network failure. The connection may be
+    /// unusable.
     Broken(ConnectorError),
 }
 
@@ -98,7 +102,8 @@ impl From<Malformed> for ClientError {
     }
 }
 
-/// Errors whose message quotes a value, or a part of a snapshot query with its key.
+/// The numbers of the server errors whose message can expose row data, by quoting a value or a part
+/// of a snapshot query that contains a key.
 const QUOTES_VALUE: [u16; 8] = [1062, 1064, 1292, 1300, 1366, 1411, 1525, 3854];
 
 impl From<ClientError> for ConnectorError {
@@ -127,13 +132,15 @@ pub struct Connection {
     pub(super) stream: Box<dyn Transport>,
     pub(super) buffer: BytesMut,
     pub(super) sequence: u8,
-    /// The bytes that are left of a packet that is read in pieces, and whether it ends its message.
+    /// For a packet that is being read in pieces, the number of bytes left and whether the packet
+    /// is the last of its message.
     pub(super) unfinished: Option<(usize, bool)>,
     /// The read and write timeout.
     pub timeout: Duration,
     /// The kind of server.
     pub flavor: Flavor,
-    /// `server_uuid`, or for MariaDB `server-` and its `server_id`.
+    /// The server's identity. For MySQL it is `server_uuid`. For MariaDB it is `server-` followed
+    /// by `server_id`.
     pub server: String,
 }
 
@@ -151,7 +158,8 @@ impl Connection {
         Some(self.buffer.split_to(length).freeze())
     }
 
-    /// Returns the next packet, or a piece of a large one, and whether that ends a message.
+    /// Returns the payload of the next buffered packet, or the received part of a large packet. The
+    /// flag is true if these bytes end a message. Returns `None` if more data must arrive first.
     #[inline]
     pub fn buffered_piece(&mut self) -> Option<(Bytes, bool)> {
         let (length, ends_message) = match self.unfinished {
@@ -258,7 +266,8 @@ impl Connection {
         Ok(columns > 0)
     }
 
-    /// Returns the next row, for [`fields`].
+    /// Returns the next encoded row of the result, or `None` after the last row. Use [`fields`] to
+    /// split the row.
     pub async fn next_row(&mut self) -> Answer<Option<Bytes>> {
         loop {
             let row = self.message().await?;
@@ -297,7 +306,8 @@ impl Connection {
         Ok(self.query(sql).await?.into_iter().next().unwrap_or_default())
     }
 
-    /// Runs a statement that this server or this user may not have. Returns `None` if it is rejected.
+    /// Runs a statement that the server may not support or the user may not be allowed to run.
+    /// Returns `None` if the server rejects the statement with a non-transient error.
     pub async fn optional(&mut self, sql: &str) -> Answer<Option<Vec<Row>>> {
         match self.query(sql).await {
             Err(ClientError::Server(number, _)) if !TRANSIENT.contains(&number) => Ok(None),

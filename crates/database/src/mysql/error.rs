@@ -2,7 +2,7 @@
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
-/// Stable codes. `highwater explain CODE` describes each.
+/// The stable codes of MySQL connection errors. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
 pub mod code {
     pub const CONNECTION: &str = "MYSQL_CONNECTION";

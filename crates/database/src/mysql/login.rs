@@ -30,14 +30,16 @@ const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_LONG_PASSWORD
 const MAX_ALLOWED_PACKET: u32 = 1 << 30;
 const UTF8MB4: u8 = 45;
 
-/// The SQL that sets up each session. Values arrive in their column's character set, as in the
-/// binary log. The timeouts are long, because a full log may stall the reader and the server must
-/// not drop the connection then.
+/// The SQL that sets up each session. It makes values arrive in their column's character set, as in
+/// the binary log.
+///
+/// It also sets long timeouts. The connector may stop reading while its output log is full, and the
+/// server must not drop the connection then.
 const SESSION: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', \
     sql_mode = 'ALLOW_INVALID_DATES', autocommit = 1, sql_big_selects = 1, lock_wait_timeout = 60, \
     sql_select_limit = 18446744073709551615, net_write_timeout = 86400, wait_timeout = 86400";
 
-/// `database.ssl.mode`.
+/// The TLS mode of a MySQL connection, as set by `database.ssl.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SslMode {
     /// No TLS.
@@ -46,7 +48,7 @@ pub enum SslMode {
     Preferred,
     /// TLS without verifying the server.
     Required,
-    /// `verify_ca` or `verify_identity`.
+    /// TLS with verification of the server's certificate (`verify_ca` or `verify_identity`).
     Verified,
 }
 
@@ -75,7 +77,8 @@ impl SslMode {
     }
 }
 
-/// Returns the TLS settings of a mode and the paths of two PEM files.
+/// Builds the client TLS settings from a `database.ssl.mode` value and the paths of the PEM
+/// truststore and keystore.
 pub fn client_tls(mode: &str, truststore: Option<&str>, keystore: Option<&str>) -> ClientTls {
     let pem = |setting, path: &str| Pem { setting, place: PemPlace::File(path.into()) };
     let keystore = keystore.map(|path| pem("database.ssl.keystore", path));

@@ -1,6 +1,6 @@
 //! Reads the primitive types of the MySQL protocol and the binary log from a slice.
 
-/// The reason that bytes cannot be decoded. It never quotes them.
+/// The reason that bytes cannot be decoded. The message never includes the bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Malformed(pub &'static str);
 
@@ -60,14 +60,15 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads bytes after their length-encoded count.
+    /// Reads a byte string that is preceded by its length as a length-encoded integer.
     #[inline]
     pub fn packed_bytes(&mut self) -> Parsed<&'a [u8]> {
         let count = self.packed()?;
         self.take(usize::try_from(count).map_err(|_| TRUNCATED)?)
     }
 
-    /// Reads bytes after their count, which has `prefix` bytes and at most four.
+    /// Reads a byte string that is preceded by a length field of `prefix` bytes. `prefix` must be
+    /// at most 4.
     #[inline]
     pub fn prefixed(&mut self, prefix: usize) -> Parsed<&'a [u8]> {
         let count = self.le(prefix)?;
@@ -81,7 +82,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Converts at most eight little-endian bytes.
+/// Converts at most eight little-endian bytes to an integer.
 #[inline]
 pub fn little_endian(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))

@@ -4,7 +4,7 @@ use super::{ClientError, Connection, fields, reader};
 use crate::{Fields, TextRows, texts};
 
 impl Connection {
-    /// Runs a statement and passes on each row as it arrives.
+    /// Runs a statement, and calls the callback with each row as it arrives.
     ///
     /// # Errors
     /// If the statement fails or the connection breaks.
@@ -24,7 +24,7 @@ impl Connection {
     /// Runs a statement and returns its rows.
     ///
     /// # Errors
-    /// As [`Self::each`].
+    /// If the statement fails or the connection breaks.
     pub async fn rows(&mut self, sql: &str) -> Result<TextRows, ClientError> {
         Ok(self.query(sql).await?.into_iter().map(|row| texts(row.0)).collect())
     }

@@ -16,7 +16,8 @@ const IGNORED: [&str; 8] = [
     "useunicode",
 ];
 
-/// Returns the source's connection keys. As for `mysql`, the password may be in `MYSQL_PWD`.
+/// Converts a URL to the connection settings of the MySQL source connector. If the URL has no
+/// password, `MYSQL_PWD` is used, as in the `mysql` client.
 ///
 /// # Errors
 /// If a parameter is unknown, or the user or the database is missing.

@@ -2,7 +2,7 @@
 
 use highwater_connector::{ConnectorError, ErrorKind};
 
-/// Stable codes.
+/// The stable codes of PostgreSQL connection errors.
 pub mod code {
     /// The server cannot be reached, or the connection broke.
     pub const CONNECTION: &str = "PG_CONNECTION";

@@ -40,7 +40,7 @@ impl std::fmt::Debug for Login {
 /// The socket of a [`Client`]. It must be polled, usually in a task of its own.
 pub type Socket = tokio_postgres::Connection<Transport, Transport>;
 
-/// A login failed.
+/// The error from a failed attempt to connect and log in to PostgreSQL.
 #[derive(Debug)]
 pub enum LoginError {
     /// The server is unreachable, or TLS failed.

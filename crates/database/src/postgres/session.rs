@@ -32,7 +32,7 @@ impl Session {
         Ok(Self { client, socket: tokio::spawn(socket.map(drop)) })
     }
 
-    /// Runs statements and passes on each row as it arrives.
+    /// Runs statements, and calls the callback with each row as it arrives.
     ///
     /// # Errors
     /// If a statement fails or the connection breaks.
@@ -54,7 +54,7 @@ impl Session {
     /// Runs statements and returns their rows.
     ///
     /// # Errors
-    /// As [`Self::each`].
+    /// If a statement fails or the connection breaks.
     pub async fn rows(&self, sql: &str) -> Result<TextRows, Error> {
         let mut rows = Vec::new();
         self.each(sql, &mut |row| rows.push(texts(row))).await?;

@@ -25,7 +25,8 @@ pub enum SslMode {
     Require,
     /// TLS with a server certificate that chains to one of the root certificates.
     VerifyCa,
-    /// Like `VerifyCa`, and the certificate must also name the host.
+    /// TLS with a server certificate that chains to one of the root certificates and matches the
+    /// host name.
     VerifyFull,
 }
 

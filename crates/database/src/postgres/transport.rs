@@ -25,17 +25,21 @@ use super::channel_binding::server_end_point;
 use super::tls::{SslMode, tls_error};
 use super::{Login, code, connection};
 
-/// The idle time before TCP keepalive probes start, which distinguish an unreachable server from an
-/// idle one. Data that stays unacknowledged for this time plus that of all probes also ends the
-/// connection.
+/// The idle time before TCP keepalive probes start. The probes distinguish an unreachable server
+/// from an idle one.
+///
+/// The connection also ends if sent data stays unacknowledged for this time plus the duration of
+/// all probes.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 /// The time between two keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of unanswered keepalive probes that ends the connection.
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// The receive buffer on loopback. Once it is full, the server's small writes are combined instead of being
-/// delivered one by one. Other connections keep the kernel's tuning, which a long round trip needs.
+/// The size of the socket receive buffer for loopback connections. When the buffer is full, the
+/// server's small writes are combined instead of being delivered one by one.
+///
+/// Other connections keep the kernel's automatic buffer sizing, which high-latency links need.
 const LOOPBACK_BUFFER_BYTES: usize = 128 * 1024;
 
 const PASSWORD_WITHHELD: &str = "the TLS handshake failed, and the server asks for the password in \
@@ -52,8 +56,8 @@ pub struct Transport {
     encrypted: bool,
     /// The SCRAM channel binding data (RFC 5929, `tls-server-end-point`).
     binding: Option<Vec<u8>>,
-    /// The cleartext password message, which must not be sent. Set only after a failed TLS
-    /// handshake.
+    /// The cleartext password message that this transport refuses to send. Set only if a TLS
+    /// handshake failed and the connection fell back to plaintext.
     withheld: Option<BytesMut>,
 }
 
@@ -239,8 +243,11 @@ mod tests {
     use super::*;
     use crate::postgres::tls::Tls;
 
-    /// Logs in to a server that answers the request for TLS with `answer`, breaks any handshake, and
-    /// asks for a clear password. Returns the bytes that the server gets in reply, and the error.
+    /// Logs in to a fake server, and returns the bytes that the server received and the login
+    /// error.
+    ///
+    /// The server replies to `SSLRequest` with `answer`, fails any TLS handshake, and asks for a
+    /// cleartext password.
     async fn log_in(answer: u8) -> (String, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let login = Login {

@@ -8,7 +8,8 @@ use crate::DatabaseUrl;
 const IGNORED: [&str; 5] =
     ["application_name", "ApplicationName", "schema", "currentSchema", "channel_binding"];
 
-/// Returns the source's connection keys. As in libpq, environment variables supply what the URL omits.
+/// Converts a URL to the connection settings of the PostgreSQL source connector. As in libpq,
+/// environment variables supply the parts that the URL omits.
 ///
 /// # Errors
 /// If a parameter is unknown, or the user or the database is missing.

@@ -28,7 +28,8 @@ pub(crate) struct CodeTable {
 }
 
 impl CodeTable {
-    /// Builds a table from each character's bytes as a big-endian number.
+    /// Builds a conversion table from a map of characters. Each key is a character's bytes, read as
+    /// a big-endian number.
     pub(crate) fn new(mut longer: HashMap<u32, char>) -> Self {
         let single: [_; 256] = std::array::from_fn(|byte| longer.remove(&(byte as u32)));
         let extends_ascii = (0..128_u8).all(|byte| single[usize::from(byte)] == Some(byte.into()));
@@ -49,7 +50,8 @@ impl CodeTable {
 }
 
 impl Charset {
-    /// Returns the decoder of a character set that needs no table.
+    /// Returns the decoder for the character set `name`, or `None` if decoding needs a conversion
+    /// table from the server.
     pub(crate) fn built_in(name: &str) -> Option<Self> {
         Some(match name {
             "" | "binary" | "utf8mb3" | "utf8mb4" => Self::Utf8,

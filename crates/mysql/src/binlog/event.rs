@@ -27,8 +27,10 @@ pub(crate) mod kind {
     pub(crate) const GTID_LIST: u8 = 163;
     pub(crate) const COMPRESSED_QUERY: u8 = 165;
 
-    /// Events that change no row: stop, the context of a statement, file blocks of `LOAD DATA`,
-    /// group replication's own, the second kind of heartbeat, checkpoints and encryption.
+    /// The binlog event types that change no row.
+    ///
+    /// These are the stop event, statement context events, file blocks of `LOAD DATA`, group
+    /// replication events, the second heartbeat type, checkpoints and encryption events.
     pub(crate) const HARMLESS: [u8; 13] = [3, 5, 9, 11, 13, 14, 17, 28, 36, 37, 41, 161, 164];
 }
 
@@ -47,7 +49,8 @@ pub(crate) struct Event {
     pub(crate) kind: u8,
     pub(crate) server_id: u32,
     pub(crate) size: u32,
-    /// The offset after the event, modulo 2^32. It is 0 if the event is not in the file.
+    /// The byte offset in the binlog file after the event, modulo 2^32. It is 0 if the event is not
+    /// stored in the file.
     pub(crate) end: u32,
     pub(crate) flags: u16,
     pub(crate) body: Bytes,
@@ -171,7 +174,8 @@ struct Arriving {
     kept: BytesMut,
 }
 
-/// Decodes packets. After each [`push`](Self::push), call [`next`](Self::next) until it returns `None`.
+/// Decodes the packets of a replication connection into binlog events. After each
+/// [`push`](Self::push), call [`next`](Self::next) until it returns `None`.
 pub(crate) struct EventReader {
     /// Maximum size of an event inside a compressed transaction, in bytes.
     limit: usize,

@@ -115,7 +115,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes a value of an SQL type.
+    /// Writes an opaque JSON value: an SQL value, such as a date or a decimal, stored inside the
+    /// document.
     fn opaque(&mut self, column_type: u8, mut data: Reader<'_>) -> Parsed<()> {
         match column_type {
             246 => {
@@ -163,8 +164,8 @@ fn sized<'a>(data: &mut Reader<'a>) -> Parsed<&'a [u8]> {
     Err(INVALID)
 }
 
-/// Appends a double as the server formats it: with an exponent below 1e-15, and from 1e15 on for
-/// whole numbers.
+/// Appends a double as the server formats it. An exponent is used for magnitudes below 1e-15, and
+/// for whole numbers of at least 1e15.
 fn double(number: f64, out: &mut String) {
     let size = number.abs();
     let _ = match (number.fract() == 0.0, size != 0.0 && size < 1e-15) {

@@ -1,4 +1,4 @@
-//! Splits a row event into the fields of its images.
+//! Splits a binlog row event into rows, and each row's before and after images into fields.
 
 use std::borrow::Cow;
 
@@ -96,7 +96,8 @@ impl<'a> Rows<'a> {
         Reader(&self.images)
     }
 
-    /// Reads one row. An image that the operation does not have stays empty.
+    /// Reads the before and after images of the next row. An insert leaves the before image empty,
+    /// and a delete leaves the after image empty.
     pub(crate) fn next<'r>(
         &self,
         storage: &[Storage],

@@ -25,7 +25,7 @@ pub(crate) struct Query<'a> {
     pub(crate) thread: u64,
     pub(crate) database: String,
     sql_mode: u64,
-    /// The collation of the text.
+    /// The collation id of the statement's text.
     pub(crate) collation: u64,
     pub(crate) text: Cow<'a, [u8]>,
 }

@@ -5,7 +5,7 @@ use highwater_database::mysql::reader::{Malformed, Parsed, Reader, bit, lossy};
 
 use crate::name::TableName;
 
-/// The encoding of a column in a row event. The number is a size in bytes, unless it is named.
+/// The encoding of a column in a row event. An unnamed number in a variant is a size in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Storage {
     Int(u8),
@@ -29,14 +29,14 @@ pub(crate) enum Storage {
     Timestamp {
         digits: u8,
     },
-    /// `TIME` in the storage format used before MySQL 5.6.4. `OldDateTime` and `OldTimestamp` are
-    /// of the same age.
+    /// `TIME` in the storage format used before MySQL 5.6.4.
     OldTime,
     OldDateTime,
     OldTimestamp,
     /// `CHAR` and `BINARY` of this size, without their padding.
     Fixed(u16),
-    /// `VARCHAR`, `VARBINARY`, `TEXT` and `BLOB`, after a length of `prefix` bytes.
+    /// A `VARCHAR`, `VARBINARY`, `TEXT` or `BLOB` value, preceded by a length field of `prefix`
+    /// bytes.
     Varying {
         prefix: u8,
         is_compressed: bool,
@@ -112,7 +112,8 @@ impl Storage {
     }
 }
 
-/// A column. The optional parts depend on `binlog_row_metadata`.
+/// A column as a table map event describes it. The server's `binlog_row_metadata` setting
+/// determines which optional fields are present.
 #[derive(Clone, Debug)]
 pub(crate) struct MappedColumn {
     pub(crate) storage: Storage,
@@ -125,11 +126,12 @@ pub(crate) struct MappedColumn {
     pub(crate) is_point: bool,
 }
 
-/// The columns that the row events after a table map have.
+/// A parsed table map event, which describes the columns of the row events that follow it.
 #[derive(Clone, Debug)]
 pub(crate) struct TableMap {
     pub(crate) columns: Vec<MappedColumn>,
-    /// The indexes of the key's columns, if the map has names.
+    /// The indexes of the primary key's columns. Present only if the table map event includes
+    /// column names.
     pub(crate) key: Vec<usize>,
 }
 
@@ -188,7 +190,8 @@ impl TableMap {
         self.columns.iter().all(|column| column.name.is_some())
     }
 
-    /// Applies one field of the optional metadata. Each field lists only the columns of its kind.
+    /// Applies one field of the table map's optional metadata. A field has entries only for the
+    /// columns that it applies to, such as signedness for numeric columns.
     fn add(&mut self, field: u8, mut data: Reader<'_>, flavor: Flavor) -> Parsed<()> {
         let applies = |storage: Storage| match field {
             1 => storage.is_numeric(),

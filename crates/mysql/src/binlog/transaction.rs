@@ -32,18 +32,19 @@ const UNCOMMITTED_ALTER: u8 = 2 | 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Body {
     pub(crate) start: Location,
-    /// The events that are wanted, with their numbers. `None` if they must be read again.
+    /// The buffered events that the connector needs, each with its number in the transaction.
+    /// `None` if the events must be read from the binary log again.
     pub(crate) events: Option<Vec<(u64, Event)>>,
     pub(crate) bytes: usize,
-    /// The number of all events, wanted or not.
+    /// The count of the transaction's numbered events, including those that are not buffered.
     pub(crate) count: u64,
     /// The numbers of the events that were rolled back, in ascending order.
     pub(crate) undone: Vec<Range<u64>>,
 }
 
 impl Body {
-    /// Returns true if the event is numbered within its transaction. Harmless events and those that
-    /// delimit transactions and files are not.
+    /// Returns true if the event gets a sequence number within its transaction. Events that cannot
+    /// affect a table get no number, nor do events that delimit transactions or files.
     pub(crate) fn counts(event: &Event) -> bool {
         use kind::*;
         let frames = [
@@ -119,24 +120,26 @@ struct Open {
     /// Whether the transaction's statement changed nothing.
     is_void: bool,
     savepoints: HashMap<String, u64>,
-    /// The IDs of the tables whose rows are kept.
+    /// The table map ids of the tables whose row events are buffered.
     tables: Vec<u64>,
 }
 
-/// The result of an event.
+/// The result of passing one binlog event to the `Assembler`, which groups events into
+/// transactions.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// The event is part of an unfinished transaction.
     Inside,
-    /// The event is between transactions. At the start of a file it may list the earlier GTIDs.
+    /// The event is between transactions. At the start of a binlog file, the field may hold the
+    /// GTIDs of all earlier files.
     Between(Option<Gtids>),
     Ended(Box<Transaction>),
 }
 
-/// Decides which tables' rows are kept.
+/// A predicate that returns true for the tables whose row events are buffered.
 pub(crate) type Wanted = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
 
-/// Groups the events of one dump.
+/// Groups the events of one binary log stream into transactions.
 pub(crate) struct Assembler {
     /// The location after the last event.
     pub(crate) at: Location,
@@ -294,7 +297,8 @@ fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
     Ok(())
 }
 
-/// Reads numbered fields of variable-length integers, after a header of three such integers.
+/// Parses the body of a tagged GTID event into `transaction`. The body has a header of three
+/// variable-length integers, followed by numbered fields.
 fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<()> {
     fn number(reader: &mut Reader<'_>) -> Parsed<u64> {
         // The number of low one bits is the number of further bytes.

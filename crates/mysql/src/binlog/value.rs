@@ -35,7 +35,8 @@ pub(crate) fn float(number: impl std::fmt::Debug, out: &mut String) {
     let _ = write!(out, "{number:?}");
 }
 
-/// Returns the bytes that this many digits of a decimal take. Nine digits take four.
+/// Returns the storage size in bytes of `digits` digits of a `DECIMAL`. Nine digits take four
+/// bytes.
 pub(super) const fn decimal_size(digits: u8) -> u8 {
     digits / 9 * 4 + [0, 1, 1, 2, 2, 3, 3, 4, 4][(digits % 9) as usize]
 }
@@ -86,7 +87,8 @@ fn clock(out: &mut String, [hour, minute, second]: [u64; 3], micros: u64, precis
     }
 }
 
-/// Appends a time in the server's packed form: hour, minute and second, then 24 bits of microseconds.
+/// Appends a packed time value as text. The packed form has the hour, minute and second, followed
+/// by 24 bits of microseconds.
 pub(super) fn packed_time(packed: i64, precision: u8, out: &mut String) {
     out.extend((packed < 0).then_some('-'));
     let (whole, micros) = (packed.unsigned_abs() >> 24, packed.unsigned_abs() & 0xFF_FFFF);
@@ -119,7 +121,8 @@ fn timestamp(seconds: u64, micros: u64, precision: u8, out: &mut String) -> Pars
     Ok(())
 }
 
-/// Appends a date or a time. A `TIMESTAMP` is in UTC, and says so unless it is the zero value.
+/// Appends a stored date or time value as text. A `TIMESTAMP` is written in UTC with a zone suffix,
+/// except that the zero timestamp has no suffix.
 pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Parsed<()> {
     let (mut reader, low_first) = (Reader(bytes), || little_endian(bytes));
     let micros = |fraction: u64, size: usize| fraction * 100_u64.pow(3 - size.min(3) as u32);
@@ -163,7 +166,8 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
     Ok(())
 }
 
-/// Appends the last `count` bits, the highest first.
+/// Appends the last `count` bits of `bytes` as the characters `0` and `1`, most significant bit
+/// first.
 pub(crate) fn bits(bytes: &[u8], count: u8, out: &mut String) {
     let all = bytes
         .iter()

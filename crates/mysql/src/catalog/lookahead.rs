@@ -1,7 +1,8 @@
-//! Finds a table's definition at an earlier point of the binary log.
+//! Finds a table's definition at an earlier position in the binary log.
 //!
-//! The dictionary shows the present. It describes earlier rows only as far as the statements between
-//! them and the end of the log allow, so those are read on a second connection.
+//! The data dictionary shows only current definitions. To derive an earlier definition, the
+//! connector needs the DDL statements logged since that position. It reads those statements on a
+//! second connection.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -18,7 +19,8 @@ use crate::error::{Result, unreadable};
 use crate::name::TableName;
 use crate::offset::{Location, Start};
 
-/// Scan duration after which the server may be about to close the idle session.
+/// The duration of a binary log scan after which the server may be about to close the idle query
+/// connection.
 const LONG_SCAN: Duration = Duration::from_secs(30);
 
 /// The name that a table has at the end of the binary log, and the alterations made to the table
@@ -182,7 +184,8 @@ impl Lookahead {
     }
 }
 
-/// Returns true if the effect can change the columns or the key that a name has.
+/// Returns true if the effect can change a table's columns or key, or change which table a name
+/// refers to.
 const fn concerns_columns(effect: &Effect) -> bool {
     match effect {
         Effect::Alter(alteration) => !alteration.is_empty() || alteration.changes_unique_keys,

@@ -107,10 +107,13 @@ pub(crate) async fn snapshot_location(session: &mut Connection) -> Result<Locati
     Ok(Location::new(named("file").text(1), named("position").number(1)))
 }
 
-/// Returns true if queries see every transaction up to `location`; `seen` holds the GTIDs of those
-/// transactions. A transaction is in the binary log before it is visible, and can stay invisible
-/// while it waits for a replica. `later` is the number of transactions that have been read after
-/// `location`.
+/// Returns true if queries see every transaction up to `location`.
+///
+/// The server logs a transaction before it becomes visible. The transaction can stay invisible
+/// while it waits for a replica.
+///
+/// `seen` is the GTID set of the transactions up to `location`. `later` is the number of
+/// transactions that have been read after `location`.
 pub(crate) async fn is_visible(
     session: &mut Connection,
     location: &Location,

@@ -19,7 +19,8 @@ use crate::schema::{Definition, Layout};
 /// Idle time after which the connection is closed.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Idle time after which the server may have closed a connection that a long step kept open.
+/// The idle time after which the query connection is not reused, because the server may have closed
+/// it.
 const EXPIRED: Duration = Duration::from_mins(1);
 
 struct Session {
@@ -101,7 +102,8 @@ impl Catalog {
         self.load_charsets(names.map(str::to_owned).collect()).await
     }
 
-    /// Prepares the decoding of rows. `storage` is empty for the rows of a query.
+    /// Builds the `Layout` that decodes a table's rows, and loads the character sets of its
+    /// columns. Pass an empty `storage` to decode query results instead of row events.
     pub(crate) async fn layout(
         &mut self,
         definition: Definition,

@@ -26,7 +26,7 @@ pub(crate) struct LogReader {
     dump: Dump,
     prepared: xa::Prepared,
     pub(crate) progress: Progress,
-    /// The changes of the table whose snapshot chunk is being read.
+    /// The row changes collected for a table while one of its snapshot chunks is being read.
     pub(crate) window: Option<Window>,
     /// Whether a transaction was read since the status was last reported.
     pub(crate) is_busy: bool,

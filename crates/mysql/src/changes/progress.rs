@@ -4,19 +4,20 @@ use crate::binlog::transaction::{Assembler, Transaction};
 use crate::offset::resume::ServerLog;
 use crate::offset::{Gtids, Location, Offset, Start};
 
-/// The stream's position, with the facts that the offset does not store.
+/// The reader's position in the binary log, including details that the stored offset does not have.
 #[derive(Debug)]
 pub(crate) struct Progress {
     /// The location after the last whole transaction.
     pub(crate) at: Location,
-    /// The GTIDs of the start and of every transaction since.
+    /// The GTID set of the start offset, plus the GTID of every transaction read since.
     pub(crate) seen: Gtids,
     /// The location up to which the server may skip transactions by GTID. An earlier location
     /// cannot be used as a restart position.
     skips_until: Option<Location>,
     /// Whether the server gave every transaction a GTID when the task started.
     has_gtids: bool,
-    /// The GTIDs before the current file, while the offset has none and the server may write none.
+    /// The GTIDs that precede the current binlog file. Set only if the offset has no GTID set and
+    /// the server had GTIDs disabled when the task started.
     before_file: Option<Gtids>,
 }
 
@@ -31,7 +32,7 @@ impl Progress {
         }
     }
 
-    /// Notes the GTIDs that precede a new file.
+    /// Records `earlier`, the set of GTIDs that precede a new binlog file.
     pub(super) fn begin_file(&mut self, offset: &mut Offset, earlier: Gtids) {
         if self.has_gtids || offset.gtids.is_some() {
             offset.gtids.get_or_insert_default().merge(&earlier);
@@ -54,7 +55,8 @@ impl Progress {
         (offset.partial, offset.time) = (None, Some(transaction.time_us / 1_000_000));
     }
 
-    /// Moves to the location of a dump that is between two transactions.
+    /// Advances `offset` to the binlog location that `dump` has reached. The dump must be between
+    /// two transactions.
     pub(super) fn advance(&mut self, offset: &mut Offset, dump: &Assembler) {
         self.at = dump.at.clone();
         self.skips_until.take_if(|until| self.at >= *until);

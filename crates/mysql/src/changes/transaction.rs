@@ -25,7 +25,7 @@ use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker};
 /// The before and the after image of a row.
 type Images<'a> = [Option<&'a [Field<'a>]>; 2];
 
-/// The delivery of one transaction.
+/// The state needed to turn the binlog events of one committed transaction into records.
 pub(super) struct Delivery<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) tracker: &'a mut Tracker,
@@ -130,7 +130,7 @@ impl Delivery<'_> {
         Ok(())
     }
 
-    /// Applies a row of the signal table.
+    /// Executes the signal, such as a snapshot request, that a row of the signal table contains.
     fn signal(&mut self, layout: &Layout, row: &[Field<'_>]) {
         let text = |index| match row.get(index).map(|field| layout.owned(index, field)) {
             Some(Field::Text(text)) => text,
@@ -206,7 +206,7 @@ impl Delivery<'_> {
     }
 }
 
-/// Returns true if changes of this row are delivered.
+/// Returns true if the row's key is within `reach`, the range of keys whose changes are delivered.
 fn is_reached(reach: &Reach, layout: &Layout, row: &[Field<'_>]) -> bool {
     match reach {
         Reach::Nothing => false,

@@ -1,8 +1,9 @@
-//! Brings a chunk up to a point of the binary log.
+//! Updates the rows of a snapshot chunk to a known position in the binary log.
 //!
-//! A query has no exact position in MySQL's log. It is known to see every transaction before the
-//! window and none after it. Applying all changes in the window, whether or not the query saw them,
-//! therefore gives the rows as of the window's end.
+//! A query has no exact position in MySQL's log. The connector therefore collects the table's
+//! changes in a window of the log around the query. The query sees every transaction before the
+//! window and none after it. Applying all changes in the window gives the rows as of the window's
+//! end, whether or not the query saw those changes.
 
 use std::collections::HashMap;
 
@@ -14,10 +15,11 @@ use crate::schema::{Definition, Kind, Layout};
 /// chunk is read again.
 const MAX_BYTES: usize = 24 << 20;
 
-/// A row that borrows nothing.
+/// A row whose fields own their data instead of borrowing it from a binlog event.
 pub(crate) type OwnedRow = Vec<Field<'static>>;
 
-/// A part of a key, in the server's order for the types whose keys are compared here.
+/// The value of one key column. For the column types whose keys the connector compares, it sorts in
+/// the same order as on the server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum KeyPart<'a> {
     Number(i128),
@@ -32,7 +34,8 @@ pub(crate) fn sort_key<'a>(definition: &Definition, key: &'a [String]) -> Vec<Ke
     definition.key_indexes().into_iter().zip(key).map(part).collect()
 }
 
-/// Returns the text of a row's key, if the row has all of it.
+/// Returns the values of a row's key columns as text, or `None` if any of the values is
+/// unavailable.
 pub(crate) fn key_of(layout: &Layout, row: &[Field<'_>]) -> Option<Vec<String>> {
     let text = |index: usize| match layout.owned(index, row.get(index)?) {
         Field::Text(text) => Some(text),
@@ -87,9 +90,10 @@ impl Window {
         self.changes.push(change);
     }
 
-    /// Applies the window's changes to a chunk's rows, which keep their order. A row with a new key
-    /// is added if `in_range` accepts the key. If `in_range` is `None`, inserts are delivered as
-    /// changes and are left out here.
+    /// Applies the collected row changes to the rows of a snapshot chunk, preserving row order.
+    ///
+    /// A row with a new key is added if `in_range` accepts the key. If `in_range` is `None`, no
+    /// rows are added, because inserts are delivered as change events.
     pub(crate) fn apply(
         self,
         layout: &Layout,

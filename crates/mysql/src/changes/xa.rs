@@ -38,9 +38,9 @@ impl Prepared {
         self.bodies.remove(xid).inspect(|body| self.bytes -= body.bytes)
     }
 
-    /// Returns the events that `transaction` commits: its own, or those of the prepared XA
-    /// transaction that it completes. Returns `None` if it only prepares or rolls back an XA
-    /// transaction.
+    /// Returns the events that `transaction` commits. For an `XA COMMIT`, these are the events of
+    /// the prepared XA transaction. Returns `None` if `transaction` only prepares or rolls back an
+    /// XA transaction.
     pub(super) async fn committed_body(
         &mut self,
         catalog: &mut Catalog,

@@ -155,7 +155,8 @@ impl Dump {
         Ok(if is_rotation { Step::Inside } else { step })
     }
 
-    /// Returns the result of the next event that is not inside a transaction, if it has arrived.
+    /// Processes the received events until a transaction ends or an event between transactions is
+    /// found. Returns `None` if more data must arrive first.
     pub(crate) fn buffered_step(&mut self) -> Result<Option<Step>> {
         while let Some(event) = self.buffered_event()? {
             match self.assemble(event)? {

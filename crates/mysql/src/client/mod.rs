@@ -57,8 +57,8 @@ impl Endpoint {
         Dump::open(self, start, id, self.captured()).await
     }
 
-    /// Opens a dump that stops at the end of the log. The dump uses server ID 0, which evicts no
-    /// other reader.
+    /// Opens a binary log stream that stops at the end of the log. The stream uses server ID 0, so
+    /// the server does not disconnect any other reader.
     pub(crate) async fn scan(&self, start: &Start) -> Result<Dump> {
         Dump::open(self, start, 0, Arc::new(|_| false)).await
     }

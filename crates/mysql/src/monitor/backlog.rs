@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads the sizes of the log's files in the background.
 pub(crate) struct Backlog {
-    /// The end of each file. Empty if the last measurement failed.
+    /// The end location of each binary log file. Empty if the last query for the file sizes failed.
     files: watch::Receiver<Vec<Location>>,
     _work: Background<()>,
 }

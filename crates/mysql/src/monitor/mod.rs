@@ -19,12 +19,14 @@ use crate::preflight::{self, Occasion};
 use crate::settings::Settings;
 use backlog::Backlog;
 
-/// The shortest pause between two preflight checks, and the pause when no DDL asks for one.
+/// The minimum pause between two background runs of the preflight checks.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
 
-/// A check is followed by a pause this many times as long, so that it puts little load on a server
-/// with many tables. Without DDL, the factor applies twice.
+/// The ratio of the pause after a preflight check to the check's duration. The pause limits the
+/// load on a server with many tables.
+///
+/// Unless DDL is seen, a further pause follows that is longer by this factor again.
 const PAUSE_FACTOR: u32 = 20;
 
 /// The minimum pause after the heartbeat query fails, so that a wrong password does not lock the
@@ -41,7 +43,8 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    /// Starts from the ends of the log's files and the warnings that the start has found.
+    /// Starts the background monitoring tasks. `files` (the end of each binlog file) and `findings`
+    /// (the preflight warnings) are the initial values from startup.
     pub(crate) fn start(
         settings: &Arc<Settings>,
         files: Vec<Location>,
@@ -61,7 +64,8 @@ impl Monitor {
         }
     }
 
-    /// Raises and clears warnings by the newest results. DDL makes the next check run early.
+    /// Updates `warnings` from the latest preflight check and heartbeat query. If `has_seen_ddl` is
+    /// true, the next preflight check runs early.
     pub(crate) fn update_warnings(&self, warnings: &mut Warnings, has_seen_ddl: bool) {
         if has_seen_ddl {
             self.ddl.notify_one();
@@ -95,7 +99,8 @@ async fn repeat_checks(
     }
 }
 
-/// Runs `heartbeat.action.query` at each heartbeat, if both are set.
+/// Runs `heartbeat.action.query` once per heartbeat interval, if both the query and the interval
+/// are configured.
 async fn run_heartbeat_query(settings: Arc<Settings>, report: watch::Sender<Option<String>>) {
     let heartbeat =
         settings.heartbeat_query.as_ref().zip(settings.shared.options.heartbeat.as_ref());

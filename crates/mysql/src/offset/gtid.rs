@@ -58,8 +58,10 @@ impl Reached {
     }
 }
 
-/// The set of transactions that have been read. Only the fields of one flavor, MySQL or MariaDB,
-/// are in use. Every position holds a copy, so copies share their unchanged data.
+/// A set of GTIDs, which identifies the transactions that have been read.
+///
+/// Only the fields for one server type, MySQL or MariaDB, are in use. Clones share unchanged data,
+/// because every record position contains a clone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Gtids {
     series: Vec<Arc<Series>>,
@@ -104,8 +106,8 @@ impl Gtids {
         intervals.insert(from, joined);
     }
 
-    /// Adds the GTIDs that precede a binary log file. A MariaDB domain that is already known is
-    /// kept, because it is at or after them.
+    /// Adds `earlier`, the GTIDs that precede a binary log file. A MariaDB domain that is already
+    /// in this set is left unchanged, because its position is at least as recent.
     pub(crate) fn merge(&mut self, earlier: &Self) {
         for series in &earlier.series {
             for interval in &series.intervals {
@@ -164,7 +166,8 @@ impl Gtids {
             .is_ok_and(|uuid| self.series.iter().any(|series| series.uuid == uuid))
     }
 
-    /// Encodes a MySQL set. The form with tags is used only if needed, because 8.0 does not know it.
+    /// Encodes a MySQL GTID set in binary form. The tagged format is used only if the set has tags,
+    /// because MySQL 8.0 does not support that format.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (count, has_tags) =
             (self.series.len() as u64, self.series.iter().any(|series| !series.tag.is_empty()));

@@ -12,7 +12,8 @@ use std::sync::Arc;
 pub(crate) use gtid::{Gtid, Gtids};
 pub(crate) use stored::{FIELDS, InsideTransaction, Offset, TransactionStart, is_debeziums};
 
-/// A byte in one server's binary log. Locations are ordered by the file's number and the offset.
+/// A byte position in one server's binary log. Locations sort by file number, then by offset within
+/// the file.
 #[derive(Clone, Debug, Default)]
 pub struct Location {
     pub(crate) file: Arc<str>,

@@ -1,4 +1,5 @@
-//! Decides whether a server can continue from an offset, and from where.
+//! Decides whether a server's binary log allows resuming from a stored offset, and chooses the
+//! start position.
 
 use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
@@ -27,13 +28,13 @@ pub(crate) struct ServerLog {
 /// The time since which MySQL's `gtid_mode` has had its value, in seconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ModeHistory {
-    /// The mode has not been set since the server started at this time.
+    /// `gtid_mode` has not changed since the server started. The field is the server's start time.
     SinceStart(i64),
     SetAt(i64),
     Unknown,
 }
 
-/// Whether transactions without a GTID follow an offset.
+/// The likelihood that the server logged transactions without a GTID after a given offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Anonymous {
     Impossible,
@@ -46,9 +47,10 @@ impl ServerLog {
         self.files.last().cloned().unwrap_or_default()
     }
 
-    /// Returns the offset for a first start. The GTID set was read before the file list and may
-    /// lack transactions that the files have, so the offset never combines a non-empty set with a
-    /// file position.
+    /// Returns the offset at the end of the binary log, for a connector's first start.
+    ///
+    /// The offset has either a non-empty GTID set or a file position, never both. The GTID set was
+    /// read before the file list, so the two may disagree.
     pub(crate) fn first_offset(&self) -> Offset {
         let has_gtids = self.gtids.as_ref().is_some_and(|gtids| !gtids.is_empty());
         Offset {
@@ -60,8 +62,10 @@ impl ServerLog {
         }
     }
 
-    /// Returns the dump's start position for an offset. On the offset's own server that is a file
-    /// position, because a start by GTID would skip transactions that were written without one.
+    /// Returns the position from which to request the binary log in order to resume at `offset`.
+    ///
+    /// On the server that the offset came from, this is a file position. Starting by GTID would
+    /// skip transactions that have no GTID.
     pub(crate) fn start(&self, offset: &Offset) -> Result<Start> {
         let (gtids, is_same) = (self.usable_gtids(offset), self.is_origin(offset));
         let location = offset.location.as_ref().filter(|_| is_same);
@@ -125,8 +129,8 @@ impl ServerLog {
         Offset { server, location, file_created, gtids, ..stored.clone() }
     }
 
-    /// Returns a warning if the start is allowed but may skip transactions that the GTIDs do not
-    /// reveal.
+    /// Returns a warning if resuming at `offset` is allowed but may silently skip transactions.
+    /// This can happen if the binary log was reset or `gtid_mode` was not `ON`.
     pub(crate) fn doubt(&self, offset: &Offset) -> Option<String> {
         let gtids = self.usable_gtids(offset)?;
         let location = offset.location.as_ref().filter(|_| self.is_origin(offset));
@@ -260,7 +264,8 @@ pub(crate) fn reset(detail: &str) -> ConnectorError {
     )
 }
 
-/// Returns the commands that skip the transaction that ends at `end`.
+/// Returns the commands with which an operator skips a transaction. `end` is the binlog location
+/// after the transaction.
 pub(crate) fn skip_to(end: &Location) -> String {
     while_stopped(&format!(
         "offsets set {CONNECTOR_NAME} file={} pos={} --allow-skip --reason 'skip one transaction'",

@@ -34,22 +34,25 @@ pub struct Offset {
     pub(crate) server: Option<Arc<str>>,
     /// The binlog location. `None` while the server still skips transactions by their GTIDs.
     pub(crate) location: Option<Location>,
-    /// The time at which the file was created, which reveals a reset.
+    /// The creation time of the binlog file. A file with the same name but another creation time
+    /// shows that the binary log was reset.
     pub(crate) file_created: Option<u32>,
     /// The GTID set of all earlier transactions. `None` unless each of them has a GTID.
     pub(crate) gtids: Option<Gtids>,
     /// The commit time of the last transaction, in seconds since 1970.
     pub(crate) time: Option<i64>,
     pub(crate) partial: Option<Partial>,
-    /// The records of the state topic that belong to this point.
+    /// A reference to the records in the state topic that hold the connector's state at this
+    /// offset.
     pub(crate) state: Option<Mark>,
-    /// Whether the tables are still to be listed for their first snapshot.
+    /// Whether the connector has yet to list the captured tables and queue their first snapshots.
     pub(crate) is_first: bool,
     /// Whether an operator set the position, so that the stored table definitions do not apply.
     pub(crate) is_moved: bool,
 }
 
-/// The delivered part of the transaction that follows an offset.
+/// The progress within a partly delivered transaction, which is the first transaction after the
+/// stored offset.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Partial {
     pub(crate) position: String,
@@ -115,7 +118,8 @@ impl Offset {
         })
     }
 
-    /// Returns true if no change lies after `other` and before this offset.
+    /// Returns true if this offset is not later than `other`. Compares binlog locations on the same
+    /// server, and GTID sets otherwise. Returns false if the offsets cannot be compared.
     pub(crate) fn is_at_or_before(&self, other: &Self) -> bool {
         match (
             self.location.as_ref().zip(other.location.as_ref()),

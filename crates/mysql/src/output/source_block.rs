@@ -17,7 +17,8 @@ pub(crate) const SOURCE_FIELDS: &[(&str, Type)] = &[
     ("query", Type::String),
 ];
 
-/// The values of [`SOURCE_FIELDS`]. Errors display it as the location of a change.
+/// The values of [`SOURCE_FIELDS`] for one record. Error messages display them to identify a change
+/// in the binary log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SourceBlock<'a> {
     pub(crate) server_id: u32,

@@ -1,4 +1,5 @@
-//! Applies the column rules to a definition, and stores the result as a table description.
+//! Applies column exclusions, masks and key settings to a table definition, and stores the result
+//! as a table description.
 
 use std::sync::Arc;
 
@@ -28,9 +29,10 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Returns a `Table` for records without row data, such as `ddl` and gap records. Its schema
-    /// version is 0 if there is no description under this name, or if the newest one belongs to a
-    /// table that was renamed.
+    /// Returns a `Table` for records without row data, such as `ddl` and gap records.
+    ///
+    /// The schema version is 0 if no table description exists under `name`. It is also 0 if the
+    /// newest description belongs to a table that was renamed.
     pub(crate) fn without_columns(cx: &mut Context, name: &TableName) -> Result<Self> {
         let (output, current) = (&mut cx.output, cx.state.tables().get(name));
         let id = current.and_then(|known| known.definition()).map(|table| &table.id);
@@ -45,7 +47,8 @@ impl Table {
         Ok(Self { name: name.clone(), schema: schema.of_binlog(), has_modes: false })
     }
 
-    /// Returns a row for the encoder. `absent` is the meaning of a field that the row lacks.
+    /// Wraps `fields` as a row image for the record encoder. `absent` is the cell to report for a
+    /// column that the row event omits.
     #[inline]
     pub(crate) const fn image<'a>(
         &self,
@@ -79,7 +82,7 @@ pub(crate) struct Shape<'a> {
 pub(crate) struct Described {
     pub(crate) table: Table,
     pub(crate) change: Option<SchemaChange>,
-    /// Whether the description was written just now.
+    /// Whether this schema version is new, so that its table description has just been written.
     pub(crate) is_fresh: bool,
 }
 
@@ -127,7 +130,7 @@ impl<'a> Shape<'a> {
         Self { name, definition, columns, key, followed }
     }
 
-    /// Returns true if a rule keeps the values of the column at `index` secret.
+    /// Returns true if the connector's settings exclude or mask the column at `index`.
     pub(crate) fn hides(&self, index: usize) -> bool {
         self.followed.rules.hides(&self.name.plain(), &self.columns[index])
     }
@@ -187,9 +190,10 @@ impl<'a> Shape<'a> {
     }
 }
 
-/// Returns the names of other tables whose column exclusions and masks also apply to this table:
-/// its name before it was replaced and, for a work table of an online schema change, the possible
-/// names of the original.
+/// Returns the other table names whose column exclusions and masks also apply to this table.
+///
+/// One is the name that the table had before it was replaced. A work table of an online schema
+/// change also gets the possible names of the original table.
 fn related_tables(name: &TableName, definition: &Definition) -> Vec<String> {
     let mut related = Vec::from_iter(definition.former_name.clone());
     if WorkTable::recognize(Engine::MySql, &name.database, &name.table).is_some() {

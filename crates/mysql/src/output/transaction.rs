@@ -19,13 +19,15 @@ use crate::source::Context;
 
 /// The contents of a `ddl` record.
 pub(crate) struct Ddl<'a> {
-    /// The logged statement. `None` if there is none, or if it may quote a hidden value.
+    /// The DDL statement's text from the binary log. `None` if no statement was logged, or if the
+    /// text may contain a value of an excluded or masked column.
     pub(crate) logged: Option<&'a str>,
     pub(crate) change: Option<&'a SchemaChange>,
 }
 
 impl Ddl<'_> {
-    /// Returns the logged statement, or else one that is derived from the change.
+    /// Returns the DDL text from the binary log if it is available. Otherwise generates a statement
+    /// from the schema change.
     pub(crate) fn statement(&self, table: &TableName) -> String {
         match (self.logged, self.change) {
             (Some(logged), _) => logged.to_owned(),
@@ -50,14 +52,15 @@ pub(crate) struct Open {
     id: String,
     time_us: i64,
     thread: Option<u64>,
-    /// The number of events so far.
+    /// The number of change events counted so far in this transaction.
     pub(crate) index: u64,
     /// The number of events that an earlier run of the task has delivered.
     delivered: u64,
     /// The index of the transaction's first record in the output.
     first: usize,
     metadata: Option<side::Transaction>,
-    /// The statement that caused the next rows, with `include.query`.
+    /// The SQL statement that produced the following row events. Set only if `include.query` is
+    /// enabled.
     pub(crate) query: Option<String>,
     /// The tables for which the transaction has a gap record.
     pub(crate) gaps: Vec<TableName>,
@@ -94,7 +97,8 @@ impl Open {
         &self.before.position
     }
 
-    /// Returns the text from which new ids of a table are derived. A replay finds the same text.
+    /// Returns the seed from which this transaction's new table and column ids are derived. The
+    /// seed is the same when the transaction is read again.
     pub(crate) fn id_origin(&self, table: &TableName) -> String {
         format!("{} {} {table}", self.id, self.time_us)
     }
@@ -133,8 +137,8 @@ impl Open {
         }
     }
 
-    /// Counts a change, which is row number `row` of `event`, and appends its records unless an
-    /// earlier run delivered it.
+    /// Counts one change event and appends its records, unless an earlier run of the task delivered
+    /// the change. `row` is the row's index within the binlog event `event`.
     #[inline]
     pub(crate) fn emit<R: SourceRow>(
         &mut self,
@@ -166,7 +170,7 @@ impl Open {
         Ok(())
     }
 
-    /// Writes a `ddl` record. Per-table topics have none.
+    /// Writes a `ddl` record for a schema change. Does nothing if each table has its own topic.
     pub(crate) fn emit_ddl(
         &mut self,
         cx: &mut Context,
@@ -206,15 +210,16 @@ impl Open {
         cx.output.records.extend(record.ok());
     }
 
-    /// Passes the records so far to the worker. The last change stays, because it may have to carry
-    /// the transaction's count.
+    /// Sends the buffered records to the worker, except for the last change. That change is
+    /// retained because it may have to carry the transaction's event count.
     pub(crate) async fn send(&mut self, cx: &mut Context) -> Result<()> {
         let last = cx.output.records.iter().rposition(|record| record.hw.is_some()).unwrap_or(0);
         self.first = self.first.saturating_sub(last);
         cx.send_first(last).await
     }
 
-    /// Ends the transaction. The context's offset must already be after it.
+    /// Finishes writing the transaction's records. The offset in `cx` must already point after the
+    /// transaction.
     pub(crate) async fn finish(self, cx: &mut Context) -> Result<()> {
         let mut records = cx.output.records[self.first..].iter_mut().rev();
         if let Some(hw) = records.find_map(|record| record.hw.as_mut()) {

@@ -22,17 +22,19 @@ use crate::offset::{Location, Offset, Start, is_debeziums};
 use crate::settings::Settings;
 pub(crate) use offset_edit::check_offset_change;
 
-/// The occasion of the checks, which decides how strict they are.
+/// The situation in which the preflight checks run. It determines how strict the checks are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Occasion {
-    /// Every table must be readable, and a selection that captures nothing is an error.
+    /// The connector starts for the first time. Every captured table must be readable, and a table
+    /// selection that matches nothing is an error.
     FirstStart,
     Restart,
-    /// Only the warnings are wanted, because the running task meets any error itself.
+    /// The checks run in the background of a running task. Only warnings are reported, because the
+    /// task detects errors itself.
     Running,
 }
 
-/// The result of the checks.
+/// The errors and warnings that the preflight checks found.
 pub(crate) struct Report {
     pub(crate) variables: Variables,
     errors: Vec<ConnectorError>,
@@ -40,7 +42,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns the sentences for the task's status.
+    /// Returns the warning messages to show in the task's status.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
         warnings.map(|finding| format!("{}: {}", finding.code, finding.what)).collect()
@@ -157,7 +159,7 @@ pub(crate) fn stored_offset(
     })
 }
 
-/// Returns the doctor's findings.
+/// Runs the preflight checks for `highwater doctor`, and returns the findings.
 pub(crate) async fn examine(
     settings: &Arc<Settings>,
     offset: Option<&SourceOffset>,

@@ -1,4 +1,5 @@
-//! Checks the server's variables. A fix is worded for the place where the server keeps them.
+//! Checks the server variables that change capture depends on. The suggested fix for a wrong value
+//! depends on how the server is hosted.
 
 use highwater_cdc::source::patch_command;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
@@ -15,7 +16,8 @@ enum Hosting {
     Aurora,
 }
 
-/// Server facts that the variables do not show.
+/// Server properties that the preflight checks need in addition to the server variables, such as
+/// the hosting provider.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
     hosting: Hosting,

@@ -17,7 +17,7 @@ use crate::name::TableName;
 use crate::output::Shape;
 use crate::schema::Kind;
 
-/// The number of names that a message lists.
+/// The maximum number of names listed in one warning or error message.
 const LISTED: usize = 10;
 
 fn list(names: impl IntoIterator<Item = String>) -> String {
@@ -149,7 +149,8 @@ async fn patterns(
     Ok(())
 }
 
-/// Checks that the rules for columns fit. With `is_first`, every table must also be readable.
+/// Checks that the column exclusions, masks and key settings are valid for each captured table. If
+/// `is_first` is true, every table must also be readable.
 async fn columns(
     endpoint: &Endpoint,
     session: &mut Connection,

@@ -1,4 +1,5 @@
-//! Applies logged statements to a definition, and so proves which column is which (rule R9).
+//! Applies logged DDL statements to a table definition, so that each column keeps its id across
+//! renames and moves (rule R9).
 
 use std::collections::HashSet;
 
@@ -7,14 +8,15 @@ use highwater_cdc::schema::new_id;
 use super::{Column, Definition, Kind};
 use crate::binlog::statement::{Alteration, ColumnEdit, ColumnSpec, Placement};
 
-/// Returns true if the server takes both names for the same column.
+/// Returns true if the server treats `left` and `right` as the same column name.
 pub(super) fn is_same_name(left: &str, right: &str) -> bool {
     left == right || left.to_lowercase() == right.to_lowercase()
 }
 
 impl Column {
-    /// Builds a column from the text of a statement. Its type is uncertain if it depends on more than
-    /// that text, as the character set of a text column does.
+    /// Builds a column from its declaration in a DDL statement. The type is marked as uncertain if
+    /// the declaration does not fully determine it. For example, a text column may inherit its
+    /// character set.
     fn declared(name: &str, spec: &ColumnSpec) -> Self {
         let (type_name, default_arguments) = match spec.type_name.as_str() {
             "bool" | "boolean" => ("tinyint", "1"),
@@ -175,8 +177,8 @@ impl Definition {
         Some(refined)
     }
 
-    /// Returns the definition before the `later` statements, or `None` if they dropped or moved a
-    /// column.
+    /// Reconstructs the table definition from before the `later` alterations by undoing them.
+    /// Returns `None` if they dropped or moved a column.
     pub(crate) fn before(&self, later: &[Alteration]) -> Option<Self> {
         let mut definition = self.clone();
         for alteration in later.iter().rev() {
@@ -237,9 +239,11 @@ impl Definition {
         Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }.linked()
     }
 
-    /// Returns the names of columns that could be an excluded or masked column of `prior` under a
-    /// new name. Several can qualify, because dropping columns shifts the hidden column to the
-    /// left, and a rename can give it the name of a dropped column (rule R10).
+    /// Returns the names of the columns that could be an excluded or masked column of `prior` under
+    /// a new name (rule R10).
+    ///
+    /// Several columns can qualify. Dropping earlier columns changes the hidden column's position,
+    /// and a rename can give it the name of a dropped column.
     fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
         let drops = prior.visible().count().saturating_sub(self.visible().count());
         let mut suspects = Vec::new();
@@ -255,7 +259,8 @@ impl Definition {
         suspects
     }
 
-    /// Replaces the names among the inputs of generated columns with ids, and removes other words.
+    /// Resolves the `inputs` of each generated column from column names to column ids. Words that
+    /// name no column are removed.
     fn linked(mut self) -> Self {
         for index in 0..self.columns.len() {
             let inputs = std::mem::take(&mut self.columns[index].inputs);

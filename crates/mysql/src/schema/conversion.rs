@@ -1,4 +1,4 @@
-//! Decides whether a change of a definition gives existing rows other values (rule R7).
+//! Decides whether a schema change alters the values of a table's existing rows (rule R7).
 
 use super::alter::edits;
 use super::{Column, Definition, Kind};
@@ -46,7 +46,8 @@ impl Definition {
         })
     }
 
-    /// Returns true if both definitions read a row event alike, as far as their types are certain.
+    /// Returns true if this definition and `other` decode a row event to the same column names and
+    /// values. Types that are marked as uncertain are not compared.
     pub(crate) fn decodes_like(&self, other: &Self) -> bool {
         let is_alike = |(own, other): (&Column, &Column)| {
             let is_text = matches!((&own.kind, &other.kind), (Kind::Text(_), Kind::Text(_)));
@@ -59,8 +60,8 @@ impl Definition {
 }
 
 impl Column {
-    /// Returns true if every value reads the same after this column became `new`. Outside strict
-    /// mode, the server replaces the values that do not fit.
+    /// Returns true if altering this column to `new` preserves every stored value. `is_strict` is
+    /// true in strict SQL mode. In other modes, the server replaces values that do not fit.
     fn is_kept_by(&self, new: &Self, is_strict: bool) -> bool {
         let is_unsigned = |column: &Self| column.sql_type.contains("unsigned");
         let is_blob = new.sql_type.ends_with("text");

@@ -119,7 +119,7 @@ impl Kind {
         }
     }
 
-    /// Returns an SQL type for a column that the dictionary does not have.
+    /// Returns the SQL name of this type, for a column that is missing from the data dictionary.
     fn sql(&self) -> String {
         match self {
             Self::Int { bytes, is_unsigned } => {
@@ -138,7 +138,8 @@ impl Kind {
     }
 }
 
-/// Returns the quoted strings in the dictionary's text.
+/// Extracts and unescapes the single-quoted strings in `text`, such as the labels in
+/// `enum('a','b')`.
 pub(crate) fn literals(text: &str) -> Vec<String> {
     let (mut letters, mut found) = (text.chars().peekable(), Vec::new());
     while letters.any(|letter| letter == '\'') {
@@ -172,7 +173,7 @@ pub(crate) struct Column {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) charset: String,
     pub(crate) is_nullable: bool,
-    /// A constant default.
+    /// The column's default value, if the default is a constant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) default: Option<String>,
     /// Whether the column is internal to the server. Such a column is in row events, but not in
@@ -181,11 +182,12 @@ pub(crate) struct Column {
     pub(crate) is_hidden: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_auto_increment: bool,
-    /// The ids of the columns that a generated column reads. They are names until the table has ids.
+    /// For a generated column, the ids of the columns that its expression reads. Holds column names
+    /// until ids have been assigned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inputs: Vec<String>,
-    /// Whether the type is only an estimate, because the column changed again before the dictionary
-    /// was read.
+    /// Whether the column's type may be inaccurate, because the column was altered again before the
+    /// data dictionary was read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_uncertain: bool,
 }
@@ -269,12 +271,14 @@ pub struct Definition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     pub(crate) columns: Vec<Column>,
-    /// The names of the primary key's columns, or those of a unique key without NULL.
+    /// The column names of the primary key or, if there is none, of a unique key on `NOT NULL`
+    /// columns.
     pub(crate) key: Vec<String>,
     /// Whether the key's index cannot order rows, because it covers only a prefix of a column or
     /// mixes sort directions.
     pub(crate) has_prefix_key: bool,
-    /// In a system-versioned table, the column with the time at which a row became history.
+    /// For a system-versioned table, the name of the column that stores when a row version stopped
+    /// being current.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) row_end: Option<String>,
     /// The ids of the columns that logged statements dropped.
@@ -283,8 +287,11 @@ pub struct Definition {
     /// The names, in lower case, that dropped or renamed columns had and that no column has now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) vacant_names: Vec<String>,
-    /// The ids of columns whose exclusion or mask was removed while DDL was still unread. They stay
-    /// hidden until the stream has reached their current names, which a new column rule may match.
+    /// The ids of columns that stay hidden although their exclusion or mask was removed from the
+    /// settings.
+    ///
+    /// Unread DDL may rename such a column to a name that a new exclusion or mask matches. The
+    /// column therefore stays hidden until the connector has read that DDL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) withheld: Vec<String>,
     /// The ids of the columns that the connector's settings exclude or mask.
@@ -294,7 +301,8 @@ pub struct Definition {
     /// for that name still apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,
-    /// Whether even the names and the order of the columns are estimates.
+    /// Whether the column names and their order are unverified, because they could not be traced
+    /// through the logged DDL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_untraced: bool,
 }
@@ -305,7 +313,7 @@ impl Definition {
         self.columns.iter().filter(|column| !column.is_hidden)
     }
 
-    /// Marks the type of every column as an estimate.
+    /// Marks the type of every column as possibly inaccurate.
     pub(crate) fn uncertain(mut self) -> Self {
         self.columns.iter_mut().for_each(|column| column.is_uncertain = true);
         self
@@ -319,9 +327,11 @@ impl Definition {
         self.key.iter().filter_map(|name| self.index_of(name)).collect()
     }
 
-    /// Builds the definition of the rows that follow a table map. Column names come from the map if
-    /// it has them, and `known` adds what the map lacks. Otherwise `known` must be the definition
-    /// in force and must match the map, or the result is `None`.
+    /// Builds the table definition for the row events that follow a table map event.
+    ///
+    /// If the map has column names, they are used, and `known` supplies the missing details.
+    /// Otherwise `known` must be the exact definition at this position and must match the map.
+    /// Returns `None` if it does not.
     pub(crate) fn of_map(
         map: &TableMap,
         known: Option<&Self>,

@@ -1,4 +1,5 @@
-//! Turns the fields of a row, from the binary log or from a query, into the same text.
+//! Converts row fields to text. A value gives the same text whether it comes from the binary log or
+//! from a query.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -82,7 +83,8 @@ impl Layout {
         Ok(out)
     }
 
-    /// Returns a field of a query's row. Floating-point numbers must have been selected as doubles.
+    /// Converts the value of column `index` in a query result to text. The query must select
+    /// floating-point columns as doubles.
     pub(crate) fn selected(&self, index: usize, bytes: &[u8]) -> Parsed<String> {
         let (mut out, invalid) = (String::new(), Malformed("it is not a valid value of its type"));
         let text = || str::from_utf8(bytes).map_err(|_| invalid);
@@ -142,7 +144,8 @@ impl Layout {
     }
 }
 
-/// Appends a value that a query and the binary log send in the same form.
+/// Appends the text of a binary value whose encoding is the same in query results and in the binary
+/// log.
 fn binary(kind: &Kind, bytes: &[u8], out: &mut String) -> Parsed<()> {
     match kind {
         Kind::Bit(count) => value::bits(bytes, *count, out),
@@ -179,7 +182,7 @@ impl From<ValueError> for RowError {
 pub(crate) struct Image<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) fields: &'a [Field<'a>],
-    /// The meaning of a field that the image does not have.
+    /// The cell to report for a column that the row image omits.
     pub(crate) absent: Cell<'static>,
     /// Whether dates are encoded as numbers. A date such as `0000-00-00` has no numeric form.
     pub(crate) has_modes: bool,
@@ -201,7 +204,8 @@ impl Image<'_> {
         })
     }
 
-    /// Returns Debezium's stand-in for a date that is not in the calendar.
+    /// Returns 1970-01-01 if `cell` is an invalid date such as `0000-00-00`, and `None` otherwise.
+    /// Debezium makes the same substitution.
     fn epoch_for(&self, index: usize, cell: Cell<'_>) -> Option<Cell<'static>> {
         let epoch = match self.layout.definition.columns[index].kind {
             Kind::Date => "1970-01-01",

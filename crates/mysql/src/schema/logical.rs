@@ -44,8 +44,9 @@ impl Column {
         }
     }
 
-    /// Sets the column's default from the dictionary's text. MariaDB quotes constants, and MySQL
-    /// flags expressions.
+    /// Sets the column's default value from its text in the data dictionary. MariaDB marks a
+    /// constant by quoting it (`is_quoted`). MySQL marks an expression with a flag
+    /// (`is_expression`).
     pub(crate) fn set_default(&mut self, text: &str, is_quoted: bool, is_expression: bool) {
         let is_number = text.parse::<f64>().is_ok();
         let constant = match is_quoted && !is_number {

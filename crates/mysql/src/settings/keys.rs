@@ -101,7 +101,8 @@ const IGNORED: &[Ignored] = &[
     (&["database.dbname"], "Ignored: select databases with database.include.list."),
 ];
 
-/// The restricted and the ignored keys that only MySQL and MariaDB have, for the manual.
+/// The MySQL and MariaDB configuration keys that are accepted only with certain values, and the
+/// keys that are ignored. The manual lists both groups.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
 pub(super) fn restricted() -> Vec<Restricted> {

@@ -93,7 +93,8 @@ fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
     Ok((options, filter))
 }
 
-/// Returns the problems that belong to one key.
+/// Validates the configuration, and returns the errors that can be attributed to a single
+/// configuration key.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = highwater_cdc::debezium::keys::problems(&keys::restricted(), config);
     problems.extend(selection(config).err());

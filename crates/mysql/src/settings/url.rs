@@ -6,7 +6,8 @@ use highwater_connector::{UrlForm, UrlSettings, name_pattern, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 use highwater_database::mysql::url_keys;
 
-/// The first item of this list is the URL's database.
+/// The configuration key that lists the captured databases. Its first item corresponds to the
+/// database in a connection URL.
 const DATABASES: &str = "database.include.list";
 
 /// The URL syntax of this source.

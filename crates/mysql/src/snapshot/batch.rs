@@ -26,8 +26,8 @@ pub(super) struct Batch {
     read: TableRead,
     /// The job as it is stored once the step is complete.
     pub(super) job: Job,
-    /// Whether a log transaction may end after each row. A restart finds the rows of a chunk only
-    /// on a trail, so a chunk must not be split.
+    /// Whether the output transaction may be committed after any row. This is false for a chunk,
+    /// because a restart can find a partly written chunk's rows only on a trail.
     pub(super) may_split: bool,
 }
 
@@ -63,7 +63,8 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Writes a row. `last` is the mark of the table's last row, and `None` for any other.
+    /// Writes one snapshot row. `last` is the `SnapshotMark` if this is the table's last row, and
+    /// `None` otherwise.
     pub(super) async fn row(
         &mut self,
         cx: &mut Context,
@@ -86,7 +87,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Ends the step. After the last one, the job ends too, unless tombstones must follow.
+    /// Ends the batch and saves the snapshot job's progress. If `is_last` is true, the job is
+    /// completed too, unless tombstones must still be written.
     pub(super) fn end(mut self, cx: &mut Context, is_last: bool) -> Result<()> {
         let cleanup = after_last_row(cx.shared(), self.read);
         if is_last {

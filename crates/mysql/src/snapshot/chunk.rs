@@ -13,7 +13,7 @@ pub(super) const MAX_CHUNK_BYTES: usize = 16 << 20;
 pub(super) struct Fetched {
     pub(super) rows: Vec<OwnedRow>,
     pub(super) bytes: usize,
-    /// Whether no row follows them.
+    /// Whether the query reached the end of the table.
     pub(super) is_last: bool,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct Chunk {
     pub(super) rows: Vec<OwnedRow>,
     /// The key after which the next chunk begins.
     pub(super) frontier: Option<Vec<String>>,
-    /// The keys whose changes are delivered from here on.
+    /// The range of keys whose streamed changes are delivered after this chunk is written.
     pub(super) reach: Reach,
     pub(super) is_last: bool,
 }
@@ -36,14 +36,15 @@ pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
 }
 
 impl Fetched {
-    /// Returns the row limit for the next chunk: the number of rows of this chunk's row size that
-    /// fill half a chunk.
+    /// Returns the row limit for the next snapshot chunk. The limit is the number of rows that fill
+    /// half of `MAX_CHUNK_BYTES`, at this chunk's average row size.
     pub(super) fn next_limit(&self) -> usize {
         let row_bytes = (self.bytes / self.rows.len().max(1)).max(1);
         (MAX_CHUNK_BYTES / 2 / row_bytes).max(1)
     }
 
-    /// Returns false if the next chunk would not begin after this one.
+    /// Returns false if the snapshot would make no progress, because the next chunk would not start
+    /// after this chunk.
     pub(super) fn advances(&self, layout: &Layout, job: &Job) -> bool {
         last_key(layout, &self.rows).map_or(self.is_last, |key| Some(key) != job.cursor.frontier)
     }

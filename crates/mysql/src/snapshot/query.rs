@@ -17,7 +17,7 @@ pub(crate) enum Order {
     None,
     /// Only the server can compare keys, because they have a collation.
     Server,
-    /// Keys can be compared here too.
+    /// The connector can compare keys itself, in the same order as the server.
     Known,
 }
 
@@ -49,7 +49,8 @@ impl Order {
     }
 }
 
-/// Returns an SQL literal that compares with the column in the order of its index.
+/// Formats a key value as an SQL literal. Comparing the column with this literal gives the same
+/// order as the column's index.
 fn key_literal(column: &Column, text: &str) -> String {
     let only = |text: &str, is_valid: fn(char) -> bool| {
         text.chars().filter(|letter| is_valid(*letter)).collect::<String>()

@@ -21,14 +21,16 @@ use crate::schema::Layout;
 use crate::source::MySqlSource;
 use crate::tracking::{Job, Reach, Tracker, restart};
 
-/// The kind of the warning that a table needs a lock which the user may not take.
+/// The category of the warning raised when a snapshot needs a table lock and the user lacks the
+/// privilege to take it.
 pub(super) const LOCK_WARNING: &str = "lock";
 
 /// The longest pause between two checks whether a commit is visible.
 const LONGEST_PAUSE: Duration = Duration::from_millis(512);
 
 impl Step<'_> {
-    /// Delivers the next chunk. Returns false if it must be read again.
+    /// Reads and delivers the table's next snapshot chunk. Returns false if the chunk must be read
+    /// again.
     pub(super) async fn read_chunk(
         &mut self,
         layout: &Layout,
@@ -73,9 +75,11 @@ impl Step<'_> {
         Ok(true)
     }
 
-    /// Delivers a table without an ordered key, read in one transaction. That needs an exact log
-    /// position, which MySQL gives only if the table is briefly unchanged. Returns false if the
-    /// table changed and must be read again.
+    /// Reads and delivers, in one transaction, a table whose key cannot order its rows. Returns
+    /// false if the table changed and must be read again.
+    ///
+    /// The read needs an exact binlog position. On MySQL, that position is known only if the table
+    /// is briefly unchanged.
     pub(super) async fn read_whole(
         &mut self,
         layout: &Layout,
@@ -159,8 +163,8 @@ impl Step<'_> {
         log.window.take().filter(|window| is_intact && !window.is_void)
     }
 
-    /// Returns the mark of the table's last row, which ends the first snapshot if all its later
-    /// tables are empty.
+    /// Returns the `SnapshotMark` for the table's last row. In a first snapshot, this is `Last` if
+    /// all remaining tables are empty, and `LastOfTable` otherwise.
     async fn last_mark(&mut self, job: &Job) -> Result<SnapshotMark> {
         if !job.is_first {
             return Ok(SnapshotMark::Incremental);

@@ -14,7 +14,7 @@ const FIRST_CHUNK_ROWS: usize = 256;
 /// The number of failed attempts after which a table without a key is briefly locked.
 const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
 
-/// The state of the running snapshot that is not stored.
+/// The in-memory state of the table snapshot in progress. It is not kept across restarts.
 #[derive(Debug)]
 pub(crate) struct Reading {
     name: TableName,
@@ -33,7 +33,7 @@ impl Reading {
     }
 }
 
-/// The order and the pace of the snapshot jobs.
+/// The scheduler that chooses which table's snapshot runs next, and delays retries.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     reading: Option<Reading>,
@@ -42,7 +42,8 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the table whose job runs next, if one is due.
+    /// Returns the table whose snapshot job runs next. Returns `None` if no job can run, or if the
+    /// next job is waiting to retry.
     pub(crate) fn next(&mut self, jobs: &Jobs<TableName, Cursor>) -> Option<TableName> {
         self.reading.take_if(|reading| jobs.job(&reading.name).is_none());
         self.deferred.retain(|name| jobs.job(name).is_some());
@@ -58,7 +59,8 @@ impl Schedule {
         self.reading.as_ref().filter(|reading| reading.name == *name)
     }
 
-    /// Makes a table the one that is being read.
+    /// Makes `name` the table whose snapshot is in progress, and returns the state of that
+    /// snapshot.
     pub(crate) fn select(&mut self, name: &TableName) -> &mut Reading {
         self.reading.take_if(|reading| reading.name != *name);
         self.reading.get_or_insert_with(|| Reading {
@@ -70,8 +72,9 @@ impl Schedule {
         })
     }
 
-    /// Counts a failed attempt, and pauses before the next. A table that is read whole lets the
-    /// others go first once a lock has not helped.
+    /// Counts a failed snapshot attempt, and delays the next attempt. If a table that is read in
+    /// one query still fails with a table lock, its snapshot is deferred until after the other
+    /// tables.
     pub(super) fn retry_later(&mut self, name: &TableName, is_read_whole: bool) {
         let reading = self.select(name);
         (reading.failures, reading.is_checked) = (reading.failures.saturating_add(1), false);

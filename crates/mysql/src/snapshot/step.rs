@@ -23,7 +23,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Takes the step. Returns false if it made no progress.
+    /// Runs the next step of the table's snapshot. Returns false if the snapshot made no progress.
     pub(crate) async fn run(mut self) -> Result<bool> {
         let name = self.name;
         let MySqlSource { cx, schedule, .. } = &mut *self.source;
@@ -75,8 +75,9 @@ impl Step<'_> {
         Ok(false)
     }
 
-    /// Catches up with the log, and compares the table's definition with the dictionary, which also
-    /// shows the changes that were not logged. Returns true if the definition changed.
+    /// Reads to the end of the binary log, then compares the table's definition with the data
+    /// dictionary. The comparison also detects DDL that was not logged. Returns true if the
+    /// definition changed.
     async fn check_definition(&mut self) -> Result<bool> {
         let before = self.source.cx.state.tables().get(self.name).cloned();
         self.source.catch_up().await?;

@@ -26,7 +26,8 @@ struct Opened {
     dump: Dump,
 }
 
-/// Opens the source, and queues the snapshots that are due.
+/// Opens the source at the stored offset, and queues the table snapshots that are required at
+/// startup.
 pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Result<MySqlSource> {
     let settings = Arc::clone(&cx.settings);
     let stored = preflight::stored_offset(&settings, stored)?;
@@ -102,7 +103,8 @@ async fn open_log(endpoint: &Endpoint, log: &ServerLog, stored: Option<&Offset>)
     open_at(&log.first_offset()).await
 }
 
-/// Replaces the advice to start over, because the binary log does not need the lost state.
+/// Replaces the remedy of a lost-state error. The connector need not start over, because it can
+/// resume reading the binary log without the state topic.
 fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
     if error.code != code::STATE {
         return error;

@@ -1,6 +1,7 @@
-//! Finds the snapshot records that reached the log after the stored offset.
+//! Finds the snapshot records that were written to the trail after the offset was last stored.
 //!
-//! Without that knowledge the chunk is read again, and the changes of its keys are delivered as well.
+//! If those records cannot be found, the interrupted chunk is read again. Streamed changes to the
+//! chunk's keys are then delivered as well.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Stores definitions, and tells consumers of each new shape before its first row (rules R4 and R9).
+//! Stores table definitions, and describes each new schema version to consumers before its first
+//! row (rules R4 and R9).
 
 use highwater_cdc::schema::{SchemaAction, SchemaChange, SchemaHistory};
 use highwater_cdc::source::NoRow;
@@ -25,9 +26,11 @@ const NEWEST: &str = "~~";
 pub(crate) struct Era(u32);
 
 impl Era {
-    /// Returns the position prefix for the binary log that ends at `end`. This is the prefix of the
-    /// newest description in `history`, incremented if the log was reset or belongs to another
-    /// server.
+    /// Returns the `Era` (the counter that prefixes description positions) for the binary log that
+    /// ends at `end`.
+    ///
+    /// The era comes from the newest description in `history`. It is incremented if the log was
+    /// reset or belongs to another server.
     pub(crate) fn of(history: &SchemaHistory, end: &Location, is_other_server: bool) -> Self {
         let newest = history.tables().filter_map(|table| history.newest(table));
         let Some(newest) = newest.map(|table| table.from_position.clone()).max() else {

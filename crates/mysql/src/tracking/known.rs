@@ -17,14 +17,15 @@ pub(crate) const UNLOGGED: &str = "its definition changed without a logged state
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Known {
-    /// The definition in force.
+    /// The table's exact definition at the current position in the binary log.
     Exact(Definition),
-    /// A definition in which column types or names are estimates. It is used only to add details to
-    /// table map events that carry column names.
+    /// A definition whose column types or names may be inaccurate at the current binlog position.
+    /// It is used only to add details to table map events that carry column names.
     Later(Definition),
-    /// Release 0.2.0 stored this for a table whose definition it could not read.
+    /// The table's definition could not be read. Only state stored by release 0.2.0 has this
+    /// variant.
     Unknown,
-    /// A sequence, whose rows are not changes.
+    /// A MariaDB sequence. Its row events are not delivered as changes.
     Sequence,
 }
 
@@ -32,7 +33,7 @@ pub enum Known {
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) known: Known,
-    /// Whether the columns differ from those that the logged statements lead to.
+    /// Whether the table's columns differ from the result of applying the logged DDL statements.
     pub(crate) is_unproven: bool,
 }
 
@@ -40,7 +41,8 @@ pub(crate) struct Settled {
 #[derive(Debug)]
 pub(crate) enum Drift {
     None,
-    /// The dictionary confirms the definition, and replaces its estimates.
+    /// The data dictionary confirms the stored definition. The field is that definition with its
+    /// uncertain details corrected.
     Refined(Known),
     /// The table was altered without a logged statement, so consumers' rows may be wrong.
     Altered(Known),
@@ -64,7 +66,7 @@ impl Known {
         }
     }
 
-    /// Returns the definition, unless the names and the order of its columns are only estimates.
+    /// Returns the table definition, or `None` if its column names and their order are unverified.
     pub(crate) fn traced(&self) -> Option<&Definition> {
         self.definition().filter(|definition| !definition.is_untraced)
     }
@@ -80,10 +82,11 @@ impl Known {
         Some(Self::of(definition.adopt(prior, origin)))
     }
 
-    /// Determines a table's definition at a position in the binary log. `predicted` is the result
-    /// of applying the logged DDL, if that was possible, and is checked against the data dictionary
-    /// entry in `outlook`. Without a prediction, ids are reused from `prior`. New ids are derived
-    /// from `origin`.
+    /// Determines a table's definition at a position in the binary log.
+    ///
+    /// `predicted` is the result of applying the logged DDL, if that was possible. It is checked
+    /// against the data dictionary entry in `outlook`. Without a prediction, ids are reused from
+    /// `prior`. New ids are derived from `origin`.
     pub(crate) fn settle(
         predicted: Option<Definition>,
         prior: &Definition,

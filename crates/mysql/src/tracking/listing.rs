@@ -16,7 +16,8 @@ use crate::output::topic;
 use crate::schema::Definition;
 use crate::source::Context;
 
-/// The reason for the snapshot of a table that no statement in the stream created.
+/// The snapshot reason reported for a new table whose creation the connector did not see in the
+/// binary log.
 pub(super) const APPEARED: &str = "it appeared without a statement that the connector read";
 
 const GONE: &str = "it was dropped or renamed without a statement that the connector read";
@@ -25,7 +26,8 @@ const GONE: &str = "it was dropped or renamed without a statement that the conne
 pub(crate) struct Vantage {
     pub(crate) location: Location,
     pub(crate) start: Start,
-    /// Whether the stream has read the whole log, so that no unread row can precede an unlogged change.
+    /// Whether the connector has read to the end of the binary log. If so, no unread row event can
+    /// be older than an unlogged schema change.
     pub(crate) is_current: bool,
 }
 

@@ -48,10 +48,10 @@ pub(crate) enum MappedRows {
 
 struct Cached {
     mapped: Arc<Mapped>,
-    /// The server's number for the open table, if the map has no column names. An unlogged
-    /// `ALTER TABLE` changes this number, but may leave the rest of the map as it is.
+    /// The table id from the table map event, kept only if the event has no column names. An
+    /// unlogged `ALTER TABLE` changes this id, but may leave the rest of the event unchanged.
     number: Option<u64>,
-    /// The time at which a new number last caused a lookup.
+    /// The time of the last data dictionary lookup that a changed table id caused.
     rechecked: Option<Instant>,
 }
 
@@ -74,7 +74,8 @@ struct Comparison {
     replacement: Option<Known>,
     /// Whether the table was altered without a logged statement.
     is_altered: bool,
-    /// Whether the rows fit both the stored definition and an altered one.
+    /// Whether the row events match both the stored table definition and an altered definition, so
+    /// that the correct one is unknown.
     is_ambiguous: bool,
 }
 
@@ -221,9 +222,10 @@ impl Tracker {
     }
 }
 
-/// Decides which definition applies to the rows that follow a table map. An unlogged `ALTER TABLE`
-/// has no position in the binary log, so if the rows fit both the old and the new definition and
-/// would decode differently, neither is chosen.
+/// Decides which table definition applies to the row events that follow a table map.
+///
+/// An unlogged `ALTER TABLE` has no position in the binary log, so the rows may match both the old
+/// and the new definition. If the two would decode the rows differently, neither is chosen.
 fn compare(
     map: &TableMap,
     known: &Known,

@@ -29,7 +29,8 @@ pub(crate) use maps::{Mapped, MappedRows};
 pub(crate) use stale::{end_jobs, queue_again};
 pub(crate) use state::{Began, Cursor, Header, Intent, Job, Reach, restart, table_read};
 
-/// The part of the table tracking that is not stored.
+/// Tracks the definitions and ids of the captured tables. This struct holds only the in-memory
+/// state, which is not kept across restarts.
 pub(crate) struct Tracker {
     pub(crate) catalog: Catalog,
     era: Era,
@@ -41,7 +42,8 @@ pub(crate) struct Tracker {
     /// The table whose snapshot chunk is being read. It is cleared if the table changes other than
     /// by row events.
     pub(crate) undisturbed: Option<TableName>,
-    /// Set by DDL in a captured database, for the monitor.
+    /// Whether DDL was seen in a captured database. The monitor then runs its next preflight check
+    /// early.
     pub(crate) has_seen_ddl: bool,
 }
 
@@ -67,7 +69,8 @@ impl Tracker {
         }
     }
 
-    /// Lists a table in the status if it is left out as a work table.
+    /// Records `name` for the task's status if the table is skipped as a work table of an online
+    /// schema change.
     fn note_work_table(&mut self, cx: &Context, name: &TableName) {
         self.work_tables.extend(cx.settings.filter.is_left_out(name).then(|| name.clone()));
     }

@@ -11,7 +11,8 @@ pub(crate) enum Fate {
     /// The name refers to an existing table. The field is that table's name before the statement,
     /// which is the same unless it was renamed.
     Was(TableName),
-    /// A new table. The flag is false if the statement does not list its columns.
+    /// The name refers to a newly created table. `has_columns` is false if the statement does not
+    /// list the columns.
     Created {
         has_columns: bool,
     },
@@ -165,11 +166,11 @@ impl TableChange {
 /// The way in which consumers recognize tables and columns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Consumers {
-    /// By topic and record key.
+    /// Consumers identify tables by topic, and rows by record key.
     OfTopics,
-    /// By the names in a trail.
+    /// Consumers of a trail identify tables and columns by name.
     ByName,
-    /// By the table and column ids in a trail, so that a rename needs no new snapshot.
+    /// Consumers of a trail identify tables and columns by id, so a rename needs no new snapshot.
     ById,
 }
 

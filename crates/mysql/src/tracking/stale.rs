@@ -1,4 +1,5 @@
-//! Responds to a table whose consumers have wrong rows: reads it again, warns or stops (rule R7).
+//! Handles a stale table, whose delivered rows no longer match the source. The connector takes a
+//! new snapshot, warns or stops (rule R7).
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -38,7 +39,8 @@ pub(super) struct Stale {
 }
 
 impl Stale {
-    /// Describes a change without row events that was found at `place`.
+    /// Builds the report for a table whose rows changed without row events. `place` tells the
+    /// operator where the change was detected.
     pub(super) fn changed(
         cx: &Context,
         name: &TableName,
@@ -97,7 +99,8 @@ pub(super) fn queue_first(cx: &mut Context, name: &TableName, is_repeat: bool) {
     }
 }
 
-/// Queues another snapshot of a table, unless a job that covers it has yet to start.
+/// Queues another snapshot of a table, unless a queued snapshot that has not started will read the
+/// same rows.
 pub(crate) fn queue_again(cx: &mut Context, name: &TableName, reason: &str) {
     let (reason, condition) = (Some(reason.to_owned()), cx.settings.snapshot_condition(name));
     cx.jobs.queue(name, Job { reason, condition, ..Job::default() });

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::Definition;
 
-/// The state that belongs to no captured table.
+/// The part of the connector's stored state that is not specific to one captured table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Header {
     /// The fingerprint of the settings that were in effect when the captured tables were last
     /// listed.
     pub(crate) fingerprint: String,
-    /// The number of positions allocated between transactions, as for snapshot chunks. It keeps
-    /// positions at the same binary log location distinct.
+    /// A counter of the record positions allocated between transactions, for example to snapshot
+    /// chunks. It keeps positions at the same binlog location distinct.
     pub(crate) steps: u64,
     /// Tables with excluded or masked columns that were renamed to a name that is not captured.
     /// They keep their ids, so that the columns stay hidden if the table is captured again.
@@ -34,8 +34,8 @@ pub(crate) enum Reach {
     All,
 }
 
-/// A note that a snapshot chunk is about to be written. It is stored before the chunk's first
-/// record, so a restart knows that some of the records may be in the log.
+/// A marker that is stored before the first record of a snapshot chunk is written. After a restart,
+/// it shows that the chunk may be partly written.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Intent {
     /// The position that the chunk's records carry.
@@ -74,8 +74,8 @@ pub struct Cursor {
     /// Whether rows were delivered before this snapshot, so that the topic may hold keys that no
     /// longer exist in the table.
     pub(crate) is_repeat: bool,
-    /// Whether this is a first snapshot of a table that had been delivered before the job was
-    /// queued.
+    /// Whether this job is a first snapshot, but consumers already received rows under the table's
+    /// name before the job was queued.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_returning: bool,
     pub(crate) began: Option<Began>,
@@ -103,7 +103,8 @@ pub(crate) fn restart(job: &mut Job) {
     (job.rows, job.cursor) = (0, Cursor { is_repeat, is_returning, reach, ..Cursor::default() });
 }
 
-/// Returns the facts that decide how a snapshot removes the rows that it does not deliver.
+/// Returns the properties of a snapshot job that determine how consumers are told to remove rows
+/// that are missing from the snapshot.
 pub(crate) fn table_read(job: &Job, settings: &SourceSettings, has_key: bool) -> TableRead {
     // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
     let has_rows =
@@ -123,7 +124,8 @@ mod tests {
     use crate::offset::Offset;
     use crate::source::MySqlSource;
 
-    /// The fixture has an offset and the state topic from the middle of a first snapshot.
+    /// Checks that the first stored format still loads completely. The fixture has an offset and
+    /// the state topic from the middle of a first snapshot.
     #[test]
     fn the_first_stored_form_opens_whole() {
         let fixture: Value =

@@ -26,7 +26,8 @@ struct Statement<'a> {
     open: &'a mut Open,
     event: &'a Event,
     text: &'a str,
-    /// Whether the text may quote values, as a default or a partition bound does.
+    /// Whether the statement's text may contain column values, such as a default or a partition
+    /// bound.
     has_values: bool,
 }
 
@@ -95,9 +96,10 @@ impl Tracker {
         }
     }
 
-    /// Applies a change that leaves a table or a sequence under a captured name. Stores the new
-    /// definition, writes the statement's records, and handles delivered rows that the change made
-    /// stale.
+    /// Applies a DDL change after which a table or sequence exists under a captured name.
+    ///
+    /// Stores the new definition and writes the statement's records. If the change invalidates rows
+    /// that were already delivered, the table is handled as stale.
     async fn follow(
         &mut self,
         cx: &mut Context,

@@ -1,4 +1,5 @@
-//! MySQL's transactions without GTIDs, which a GTID set cannot show to be missing.
+//! Tests MySQL transactions that have no GTID. A GTID set cannot show that such a transaction was
+//! missed.
 
 use highwater_mysql::code;
 use highwater_testkit::mysql::Server;
@@ -15,7 +16,7 @@ const OFF: &str = "DO SLEEP(1); SET GLOBAL gtid_mode = ON_PERMISSIVE; \
                    SET GLOBAL gtid_mode = OFF_PERMISSIVE";
 const ON: &str = "DO SLEEP(1); SET GLOBAL gtid_mode = ON_PERMISSIVE; SET GLOBAL gtid_mode = ON";
 
-/// Starts a new file, and stops the task when its offset is in that file.
+/// Rotates the binary log, and stops the task once its offset is in the new file.
 async fn stop_in_new_file(pipeline: &mut Pipeline) {
     pipeline.db.run("FLUSH BINARY LOGS");
     let file = pipeline.db.log_end().0;

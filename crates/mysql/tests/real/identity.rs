@@ -1,4 +1,5 @@
-//! Tables and columns keep their ids where a logged statement proves them, and hidden values stay hidden.
+//! Tests that table and column ids survive logged DDL, and that excluded or masked values are never
+//! delivered.
 
 use std::collections::BTreeMap;
 
@@ -339,7 +340,7 @@ async fn state_without_ids_gets_them_without_a_snapshot() {
     assert_eq!(snapshots(&pipeline), 1);
 }
 
-/// A table of a consumer that knows tables and columns only by their ids.
+/// A table as rebuilt by a test consumer that identifies tables and columns only by id.
 #[derive(Default)]
 struct Copy {
     description: TableDescription,
@@ -381,7 +382,8 @@ fn copies(pipeline: &Pipeline) -> BTreeMap<String, Vec<String>> {
     tables.into_values().filter(|table| !table.description.identity.is_dropped).map(lines).collect()
 }
 
-/// Returns a statement on a small pool of names. The server rejects many of them.
+/// Returns a random SQL statement that uses a small pool of table and column names. The server
+/// rejects many of these statements.
 fn random_statement(random: &mut StdRng) -> String {
     let [table, other] = [(); 2].map(|()| *["s", "t", "u"].choose(random).unwrap());
     let [a, b, c] = [(); 3].map(|()| *["a", "b", "c", "d"].choose(random).unwrap());

@@ -1,4 +1,4 @@
-//! Passwords, TLS and the preflight.
+//! Tests password authentication, TLS and the preflight checks.
 
 use highwater_connector::{Retry, Severity};
 use highwater_mysql::code;

@@ -1,4 +1,5 @@
-//! A task with the part of a worker that keeps its records and its offset.
+//! A test harness that runs a source task, and stores the task's records and offset as a worker
+//! would.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -222,7 +223,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Polls until everything that is logged by now, and every snapshot that it causes, is delivered.
+    /// Polls the task until it has delivered all changes logged so far, and has finished any
+    /// snapshots that those changes trigger.
     pub(crate) async fn sync(&mut self) -> Result<(), ConnectorError> {
         let end = self.db.log_end();
         let is_idle = |it: &Self| {
@@ -278,7 +280,8 @@ impl Pipeline {
         self.until(|it| it.store.0.lock().unwrap().records.iter().any(has_id)).await
     }
 
-    /// Returns the envelopes that an `exactlyOnce` stream lets through, with their keys under `key`.
+    /// Returns the change events that an `exactlyOnce` stream would deliver. Each event's record
+    /// key is added as the field `key`.
     pub(crate) fn events(&self) -> Vec<Value> {
         let (log, mut marks) = (self.store.0.lock().unwrap(), DedupState::default());
         let event = |record: &SourceRecord| {

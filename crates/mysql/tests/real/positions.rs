@@ -1,4 +1,5 @@
-//! Restarts, purges, resets, failovers and moved offsets.
+//! Tests resuming after restarts, binlog purges and resets, failovers, and offset changes by an
+//! operator.
 
 use highwater_connector::{OffsetChange, OffsetDecision, Retry, SourceConnector as _};
 use highwater_mysql::{MySqlConnector, code};

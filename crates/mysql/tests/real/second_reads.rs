@@ -1,4 +1,5 @@
-//! Tables that are read again: shared topics, skipped deletes, and online schema changes.
+//! Tests repeated snapshots of a table, with shared topics, skipped deletes and online schema
+//! changes.
 
 use highwater_mysql::code;
 use highwater_testkit::mysql::Server;
@@ -15,7 +16,8 @@ async fn per_table(setup: &str) -> Pipeline {
     Pipeline::started(Server::shared(true), setup, &[("topic.routing", "table")]).await
 }
 
-/// Makes the pipeline's only request, and waits for its outcome in the state topic.
+/// Requests a snapshot of `table`, and waits for the outcome in the state topic. The pipeline must
+/// make no other snapshot request.
 async fn read_again(pipeline: &mut Pipeline, table: &str) {
     pipeline.request(json!({ "tables": [table] })).await.unwrap();
     let is_outcome = |value: &[u8]| {

@@ -1,4 +1,4 @@
-//! Snapshots while the tables change, of every kind of key, and on request.
+//! Tests snapshots during concurrent writes, with every kind of key, and on an operator's request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

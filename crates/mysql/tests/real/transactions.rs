@@ -1,4 +1,5 @@
-//! Only committed rows are delivered, once, whatever form the log gives them.
+//! Tests that only committed rows are delivered, each exactly once, for every way in which the
+//! server logs a transaction.
 
 use highwater_mysql::code;
 use highwater_testkit::mysql::Server;
@@ -61,7 +62,8 @@ async fn rows_that_the_log_undoes_are_not_delivered() {
     assert_eq!(ids, [10, 11, 14, 20, 21, 24]);
 }
 
-/// Crashes in the middle of a transaction of several statements that is read twice.
+/// Checks that the task resumes after a stop inside a multi-statement transaction. The transaction
+/// is too large to buffer, so the task reads it twice.
 pub(crate) async fn resumes_inside_a_transaction(server: &Server, session_settings: &str) {
     let mut pipeline = Pipeline::started(server, TABLE, &[]).await;
     let rows = numbers(6_000);

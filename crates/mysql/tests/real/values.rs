@@ -1,4 +1,5 @@
-//! Random and extreme values of every type are the same in the stream, in a snapshot and in the server.
+//! Tests that streamed changes and snapshots deliver the same values as the server, for random and
+//! extreme values of every type.
 
 use highwater_testkit::mysql::Server;
 use rand::rngs::StdRng;
@@ -12,7 +13,8 @@ pub(crate) fn random() -> StdRng {
     StdRng::seed_from_u64(highwater_testkit::seed())
 }
 
-/// A column's type, the expression with which the server prints its value `@`, and some values.
+/// A test case: a column type, an SQL expression that prints a value of that type, and the values
+/// to insert. In the expression, `@` stands for the column.
 pub(crate) struct Case(pub(crate) String, pub(crate) &'static str, pub(crate) Vec<String>);
 
 fn case(
@@ -28,7 +30,8 @@ fn case(
     Case(sql_type.to_owned(), printed, values.collect())
 }
 
-/// Inserts the values while a task streams, then has a second task read them, and asks the server.
+/// Checks that each case's values are the same in streamed inserts, in a second task's snapshot,
+/// and in a direct query.
 pub(crate) async fn check(server: &Server, cases: &[Case]) {
     let columns: String =
         cases.iter().enumerate().map(|(at, it)| format!(", c{at} {}", it.0)).collect();

@@ -1,4 +1,5 @@
-//! Tells a stopped capture job from an idle database. No query fails while the job is stopped.
+//! Distinguishes a stopped CDC capture job from an idle database. A stopped job causes no query
+//! error, so it must be detected explicitly.
 
 use super::Database;
 use super::history::{self, Clock};
@@ -15,7 +16,7 @@ const IDLE_ROW_SECONDS: i64 = 900;
 pub(crate) struct JobState {
     /// The reason that the job appears to be stopped.
     pub(crate) stall: Option<String>,
-    /// Whether the user may read the job's scans.
+    /// Whether the database user has permission to see the capture job's log scans.
     pub(crate) is_visible: bool,
 }
 

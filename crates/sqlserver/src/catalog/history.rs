@@ -10,7 +10,8 @@ use crate::offset::{Anchor, Lsn, Offset};
 use crate::schema::offset_clock;
 use crate::settings::Settings;
 
-/// The largest error of a commit time in microseconds. It is rounded to 1/300 s.
+/// The maximum rounding error of a commit time, in microseconds. SQL Server rounds commit times to
+/// 1/300 s.
 pub(crate) const TIME_ROUNDING: i64 = 4_000;
 
 /// The server's clock. Commit times are stored without a zone.
@@ -40,7 +41,8 @@ impl Clock {
         })
     }
 
-    /// Converts a time on this clock to microseconds since 1970. A repeated hour counts as the first.
+    /// Converts the server's local time to UTC, in microseconds since 1970. A time that occurs
+    /// twice because the clock was set back resolves to its first occurrence.
     pub(crate) fn utc(&self, local: i64) -> i64 {
         let civil =
             Timestamp::from_microsecond(local).map(|time| tz::Offset::UTC.to_datetime(time));

@@ -46,7 +46,8 @@ pub(crate) enum Continuity {
     Complete,
     /// The table was not captured before.
     New,
-    /// The instance replaced another instance too late, or its table replaced another table.
+    /// Changes were lost because the capture instance started too late to continue from its
+    /// predecessor, or because another table took over the name.
     Replaced,
     /// CDC cleanup has deleted changes that were not yet delivered.
     Cleaned,
@@ -92,7 +93,8 @@ fn switches(catalog: &Catalog) -> impl Iterator<Item = Lsn> {
     pairs.flat_map(|(_, instances)| instances).map(|instance| instance.start.previous())
 }
 
-/// Returns the next LSN, from `first` on, after which a table may have a new version.
+/// Returns the lowest LSN at or after `first` where a table's schema may change, through DDL or a
+/// switch to another capture instance.
 pub(crate) fn next_boundary(catalog: &Catalog, first: Lsn) -> Option<Lsn> {
     let instances = catalog.tables().flat_map(|(_, instances)| instances);
     let statements = instances.filter_map(|instance| instance.last_ddl);
@@ -104,9 +106,10 @@ pub(crate) fn last_switch(catalog: &Catalog) -> Option<Lsn> {
     switches(catalog).max()
 }
 
-/// Returns an error if CDC cleanup has removed unread changes of a table. It does not use the
-/// stored table state: it looks for a capture instance that was created before the offset but now
-/// starts after it.
+/// Returns an error if CDC cleanup has removed unread changes of a table.
+///
+/// The check does not use the stored table state. It looks for a capture instance that was created
+/// before the offset but now starts after the offset.
 pub(crate) fn cleaned_table(catalog: &Catalog, offset: &Offset) -> Option<ConnectorError> {
     let time = offset.anchor.filter(|_| !offset.is_first)?.time;
     catalog.tables().find_map(|(name, instances)| {

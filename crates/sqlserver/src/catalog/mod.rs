@@ -74,8 +74,7 @@ pub(crate) async fn user_tables(connection: &mut Connection) -> Result<Vec<UserT
     Ok(connection.all(sql::TABLES).await?.iter().filter_map(table).collect())
 }
 
-/// The capture instances of a database. An instance whose low bound is not established yet is left
-/// out.
+/// The capture instances of a database. An instance that has no start LSN yet is omitted.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     pub(crate) instances: Vec<Instance>,
@@ -221,7 +220,8 @@ fn sql_type(row: &Fields) -> SqlType {
     }
 }
 
-/// Joins the rows of `CAPTURED_COLUMNS`, of `COLUMNS` for both tables, and of `KEYS`.
+/// Builds a capture instance's column layout from the results of the `CAPTURED_COLUMNS`, `COLUMNS`
+/// and `KEYS` queries. `COLUMNS` covers both the source table and the change table.
 fn layout(
     captured: &[Fields],
     (stored, source): (&[Fields], &[Fields]),

@@ -32,8 +32,8 @@ pub(crate) struct Barrier {
     /// The earliest commit time after the barrier's time, among the commits captured since the
     /// barrier began.
     later_commit: Option<i64>,
-    /// The end of the first scan that was seen to end after the barrier's time. The next scan has
-    /// certainly begun after that time.
+    /// The end time of the first log scan that was seen to finish after the barrier's time. Any
+    /// later scan must have started after the barrier's time.
     first_scan: Option<i64>,
     /// The LSN up to which changes must be read to pass the barrier, once it is known.
     target: Option<Lsn>,
@@ -42,9 +42,11 @@ pub(crate) struct Barrier {
 }
 
 impl Barrier {
-    /// Records the newest captured commit, and returns the earliest commit time after `time` seen
-    /// since the barrier began. The clock may have been set back, so the result proves a later
-    /// commit only once the server's clock has reached it.
+    /// Records the newest captured commit. Returns the earliest commit time after `time` that has
+    /// been seen since the barrier began.
+    ///
+    /// The server's clock may have been set back. The result therefore proves a later commit only
+    /// once the clock has reached the returned time.
     fn observe(&mut self, newest: Option<Anchor>, time: i64) -> Option<i64> {
         let later =
             newest.filter(|commit| Some(commit.lsn) > self.known_commit && commit.time > time);

@@ -1,4 +1,4 @@
-//! Merges the pages of several change tables into events, in the order of their keys.
+//! Merges pages of rows from several change tables into change events, in transaction log order.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -33,7 +33,7 @@ struct Queue {
 /// Merges the rows of several change tables into log order, for one range of whole transactions.
 pub(crate) struct Merge {
     queues: Vec<Queue>,
-    /// The first row of each queue that has one.
+    /// A min-heap with the sort key of each table's next buffered row, and that table's index.
     heads: BinaryHeap<Reverse<(RowKey, usize)>>,
     /// The tables that need another page.
     starved: Vec<usize>,
@@ -65,11 +65,12 @@ impl Merge {
         self.starved.extend((!is_last && queue.rows.len() < LOOKAHEAD).then_some(table));
     }
 
-    /// Returns the next event, or `None` if a page is needed or the window has ended.
+    /// Returns the next change event. Returns `None` if another page must be added first, or if all
+    /// rows are consumed.
     ///
     /// # Errors
-    /// Returns the table and the key of a row that has an unknown operation, or is half of an
-    /// update.
+    /// Returns the table's index and the row's key if a row has an unknown operation, or if an
+    /// update lacks one of its two rows.
     pub(crate) fn next(&mut self) -> Result<Option<Event>, (usize, RowKey)> {
         let head = if self.starved.is_empty() { self.heads.pop() } else { None };
         let Some(Reverse((first, table))) = head else { return Ok(None) };
@@ -103,7 +104,8 @@ mod tests {
     use super::*;
     use crate::offset::Lsn;
 
-    /// Merges tables of (command id, operation) in pages of one row. All rows share one seqval.
+    /// Merges test change tables, given as lists of (command id, operation), with one row per page.
+    /// All rows have the same `__$seqval`.
     fn events(tables: &[&[(i32, i32)]]) -> Result<String, i32> {
         let mut pages: Vec<_> = tables.iter().map(|table| table.iter()).collect();
         let (mut merge, mut found) = (Merge::new(tables.len(), true), String::new());

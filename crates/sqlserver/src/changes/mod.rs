@@ -1,4 +1,5 @@
-//! Reads one window of transactions from the change tables, page by page.
+//! Polls the change tables. Each poll reads one range of committed transactions, called a window,
+//! page by page.
 
 mod barrier;
 mod merge;
@@ -72,7 +73,8 @@ struct Transaction {
 }
 
 impl SqlServer {
-    /// Reads a window of changes if a poll is due, and otherwise waits for up to `wait`.
+    /// Reads the next range of transactions if it is time to poll the change tables. Otherwise
+    /// waits for up to `wait`.
     pub(crate) async fn poll(&mut self, wait: Duration) -> Result<()> {
         let now = Instant::now();
         if !self.streams() {

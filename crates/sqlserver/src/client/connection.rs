@@ -24,7 +24,8 @@ use crate::settings::Login;
 /// The TDS packet size in bytes. This is the default of Microsoft's JDBC driver.
 const PACKET_BYTES: u32 = 8_000;
 
-/// The warning for a login that `encrypt=false` could not encrypt.
+/// The warning shown when, with `encrypt=false`, the login was sent unencrypted because the server
+/// does not support TLS.
 pub(crate) const NO_TLS: &str =
     "the server does not offer TLS, so the password is sent unencrypted";
 
@@ -132,7 +133,8 @@ impl Rows<'_> {
     }
 }
 
-/// Returns a row's values, with the two columns of each `sql_variant` joined.
+/// Returns a result row's values. A `sql_variant` is selected as two columns, its value and an
+/// optional text form. The text form replaces the value unless it is NULL.
 fn values(row: tiberius::Row) -> Values {
     let is_text = |column: &tiberius::Column| column.name() == sql::VARIANT_TEXT;
     if !row.columns().iter().any(is_text) {

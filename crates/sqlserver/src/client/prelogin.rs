@@ -1,4 +1,5 @@
-//! Asks a server whether it has TLS. The driver does not tell, and starts a handshake in any case.
+//! Asks a server whether it supports TLS. The `tiberius` driver does not report this, and attempts
+//! a TLS handshake regardless.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

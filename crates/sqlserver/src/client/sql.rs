@@ -1,5 +1,7 @@
-//! All T-SQL. No real server has run it, so each query follows one of a connector that real servers
-//! run: Debezium's `SqlServerConnection.java`, or Estuary's `source-sqlserver`.
+//! All T-SQL statements of the connector.
+//!
+//! These statements have not been run against a real server. Each query therefore follows one from
+//! a production connector: Debezium's `SqlServerConnection.java`, or Estuary's `source-sqlserver`.
 
 use tiberius::ColumnData;
 
@@ -69,8 +71,11 @@ pub(crate) const CAPTURED_COLUMNS: &str = "SELECT object_id, column_name, column
     FROM cdc.captured_columns ORDER BY object_id, column_ordinal";
 
 /// Lists the columns of source and change tables, with their types. Based on Debezium's
-/// `GET_ALL_COLUMNS`. The last column is 1 for a mask without `UNMASK` on the column, which SQL
-/// Server 2022 can grant (Microsoft's pages on `sys.columns` and `HAS_PERMS_BY_NAME`).
+/// `GET_ALL_COLUMNS`.
+///
+/// The last result column is 1 if the column is masked and the user lacks `UNMASK` on it. SQL
+/// Server 2022 can grant that permission per column. See Microsoft's pages on `sys.columns` and
+/// `HAS_PERMS_BY_NAME`.
 pub(crate) const COLUMNS: &str = "SELECT col.object_id, col.column_id, col.name, \
     TYPE_NAME(col.system_type_id), TYPE_NAME(col.user_type_id), col.max_length, col.precision, \
     col.scale, col.is_nullable, col.is_computed, col.collation_name, \
@@ -110,7 +115,8 @@ pub(crate) const SEES_DEFINITIONS: &str = "SELECT \
     HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'VIEW DEFINITION'), \
     HAS_PERMS_BY_NAME(QUOTENAME(DB_NAME()), 'DATABASE', 'ALTER ANY SECURITY POLICY')";
 
-/// The name of a result column that, unless it is NULL, replaces the column before it.
+/// The alias of the result column that holds the text form of a `sql_variant`. Unless the text is
+/// NULL, it replaces the value of the preceding column.
 pub(super) const VARIANT_TEXT: &str = "__$variant_text";
 
 /// Queries whether SQL Server Agent is running. Based on Debezium's `AGENT_STATUS_QUERY`.
@@ -265,8 +271,10 @@ pub(crate) enum After {
 }
 
 /// Returns a query for the next rows of a change table. Based on Debezium's
-/// `buildGetAllChangesForTableQuery` in direct mode, whose condition lacks the command id by which
-/// it sorts, and so repeats rows (debezium/debezium#7728).
+/// `buildGetAllChangesForTableQuery` in direct mode.
+///
+/// Debezium's query sorts by command id but omits it from the `WHERE` clause, and so repeats rows
+/// (debezium/debezium#7728).
 pub(crate) fn changes(
     (instance, list): (&str, &str),
     (after, upper): (After, Lsn),
@@ -356,7 +364,8 @@ fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnDa
     (format!("CONVERT({sql_type}, @P{number}{suffix})"), parameter)
 }
 
-/// The statements that remedies print, from Microsoft's pages on these procedures.
+/// The SQL statements that error messages suggest as fixes. They follow Microsoft's pages on the
+/// CDC stored procedures.
 pub(crate) mod remedy {
     use super::{Instance, TableName, literal, quoted};
 
@@ -382,7 +391,8 @@ pub(crate) mod remedy {
         format!("{}, @role_name = NULL", call("sp_cdc_enable_table", name))
     }
 
-    /// Adds a second capture instance with the gating role of the first.
+    /// Returns the statement that adds a second capture instance to a table, with the same gating
+    /// role as `old`.
     pub(crate) fn add_instance(name: &TableName, old: &Instance) -> String {
         let numbered = old.name.rsplit_once("_v");
         let numbered =

@@ -35,7 +35,7 @@ impl Lsn {
         Self(self.0.saturating_sub(1))
     }
 
-    /// Returns the position text of the `hw` header.
+    /// Returns the LSN as text that sorts in log order, for the position in the `hw` record header.
     pub(crate) fn sortable(self) -> String {
         format!("{:020x}", self.0)
     }

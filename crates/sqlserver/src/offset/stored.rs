@@ -1,4 +1,5 @@
-//! The stored offset: Debezium's three fields, and those that an exact restart needs.
+//! The stored offset. It has Debezium's three fields, and additional fields for resuming at the
+//! exact row.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ pub(crate) const FIELDS: [&str; 13] = [
     "snapshot_progress",
 ];
 
-/// A row of `cdc.lsn_time_mapping` that identifies the database's history. A database that lacks
-/// the row has a different history.
+/// A commit from `cdc.lsn_time_mapping` that is stored with the offset to detect a restored or
+/// replaced database. A database that lacks this commit has a different history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Anchor {
     pub(crate) lsn: Lsn,
@@ -71,8 +72,8 @@ pub struct Offset {
     pub(crate) change: Option<(Lsn, u64)>,
     pub(crate) partial: Option<Partial>,
     pub(crate) anchor: Option<Anchor>,
-    /// The records of the state topic that belong to this offset. `None` until the tables are
-    /// stored there.
+    /// A reference to the records in the state topic that hold the connector's state at this
+    /// offset. `None` until the table state is first stored.
     pub(crate) state: Option<Mark>,
     /// Whether the tables still need their first snapshots to be queued.
     pub(crate) is_first: bool,
@@ -80,7 +81,8 @@ pub struct Offset {
 }
 
 impl StoredOffset for Offset {
-    /// Returns `None` for an empty offset, and for one from an unfinished Debezium snapshot.
+    /// Parses a stored offset. Returns `None` if the offset is empty or comes from an unfinished
+    /// Debezium snapshot.
     fn parse(stored: &SourceOffset) -> Result<Option<Self>, String> {
         let flag = |key: &str| stored.0.get(key).map(|value| value == true || value == "true");
         let is_in_snapshot =
@@ -176,7 +178,7 @@ impl Offset {
         if self.partial.is_some() { self.lsn } else { self.lsn.next() }
     }
 
-    /// Moves to a point between two transactions.
+    /// Advances the offset to `lsn`, and marks the transaction at that LSN as fully delivered.
     pub(crate) fn pass(&mut self, lsn: Lsn) {
         self.change.take_if(|_| lsn != self.lsn);
         (self.lsn, self.partial) = (lsn, None);

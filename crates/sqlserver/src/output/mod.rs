@@ -10,7 +10,8 @@ use highwater_connector::Type;
 use crate::offset::Lsn;
 pub(crate) use table::{Table, TableSource, Version, delivered_columns};
 
-/// The memory budget in bytes for the pages of all change tables, and for a chunk of a snapshot.
+/// The memory limit in bytes for the buffered pages of all change tables together. The same limit
+/// applies to one snapshot chunk.
 pub(crate) const PAGE_BYTES: usize = 16 << 20;
 
 pub(crate) const SOURCE_FIELDS: &[(&str, Type)] =

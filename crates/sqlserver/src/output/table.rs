@@ -1,4 +1,4 @@
-//! One version of a captured table, under the connector's rules for columns.
+//! One schema version of a captured table, with the configured column exclusions and masks applied.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,7 +37,7 @@ pub(crate) struct Table {
     row_bytes: AtomicUsize,
 }
 
-/// The facts from which a table is described.
+/// The inputs from which [`Table::describe`] builds a table's schema version.
 pub(crate) struct TableSource<'a> {
     pub(crate) name: &'a TableName,
     pub(crate) instance: &'a Instance,
@@ -46,7 +46,7 @@ pub(crate) struct TableSource<'a> {
     /// The table's name before a rename. Column exclusion and masking rules for that name still
     /// apply, even if no stored description records them.
     pub(crate) former_name: Option<String>,
-    /// Whether every row from before the table's last DDL statement is delivered.
+    /// Whether all changes that precede the table's last DDL statement have been delivered.
     pub(crate) is_past_ddl: bool,
 }
 
@@ -207,8 +207,8 @@ fn has_id(columns: &[ColumnName], id: &str) -> bool {
     columns.iter().any(|column| column.id.as_deref() == Some(id))
 }
 
-/// Returns the columns that a table has at the position that is being read, captured or not. A
-/// dropped column remains until the rows from before the drop are delivered.
+/// Returns all columns that the table has at the current read position, including uncaptured
+/// columns. A dropped column is included until the changes that precede the drop are delivered.
 fn present_columns(
     source: &TableSource<'_>,
     previous: Option<&TableDescription>,
@@ -235,7 +235,8 @@ fn present_columns(
     present
 }
 
-/// Returns the ids of the columns that were captured, delivered or hidden, and no longer exist.
+/// Returns the ids of the columns that were dropped from the source table. Only columns of the
+/// capture instance or of the `previous` table description are considered.
 fn dropped_columns(
     layout: &Layout,
     previous: Option<&TableDescription>,

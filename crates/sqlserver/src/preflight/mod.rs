@@ -1,4 +1,5 @@
-//! The checks before a start, the doctor, and the checks of a moved offset.
+//! Checks the database before a task starts and for `highwater doctor`, and validates an operator's
+//! change to the offset.
 
 pub(crate) mod move_plan;
 pub(crate) mod row_security;

@@ -1,4 +1,5 @@
-//! Detects row-level security, which filters snapshots without an error, but not change tables.
+//! Detects row-level security policies. A policy silently filters the rows of a snapshot, but does
+//! not filter change tables.
 
 use highwater_cdc::source::patch_command;
 use highwater_connector::{ConnectorError, ErrorKind, Finding};
@@ -71,7 +72,8 @@ fn lacks_rows(visible: u64, stored: u64) -> bool {
     stored.saturating_sub(visible) >= (stored / 10).max(10)
 }
 
-/// Returns the error for a snapshot of `rows` rows that a hidden policy has evidently filtered.
+/// Returns an error if a snapshot's row count, `rows`, shows that a security policy invisible to
+/// the user has filtered the table.
 pub(crate) async fn incomplete(
     settings: &Settings,
     database: &Database,

@@ -1,4 +1,4 @@
-//! A connection together with what it has read about its database.
+//! A database connection, together with the database's settings and capture instances.
 
 use super::tables;
 use crate::catalog::history::{self, Clock};
@@ -38,7 +38,8 @@ impl Session {
         Ok(Self { connection, database, clock, catalog })
     }
 
-    /// Checks an offset without the stored state of the tables.
+    /// Checks that the connector can resume at `offset`. Fails if the database was restored or CDC
+    /// cleanup removed unread changes. Does not use the stored table state.
     pub(crate) async fn check(&mut self, offset: &Offset) -> Result<()> {
         let oldest = history::compare(&mut self.connection, &self.database, offset).await?;
         let whole = || {

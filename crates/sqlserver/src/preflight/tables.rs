@@ -83,7 +83,7 @@ fn literal_name(pattern: &str) -> Option<TableName> {
     is_literal.then(|| TableName { schema: schema.to_owned(), table: table.to_owned() })
 }
 
-/// Tries to read each table, and returns the errors that a task would meet.
+/// Tries to read each captured table, and returns the errors that a running task would encounter.
 pub(super) async fn unreadable(
     settings: &Settings,
     database: &Database,

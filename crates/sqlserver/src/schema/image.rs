@@ -9,7 +9,7 @@ use super::value::{Style, is_null, size, text};
 use super::{ChangeRow, Column, Layout};
 use crate::offset::operation::{AFTER, BEFORE, DELETE};
 
-/// The values of a layout's columns.
+/// The values of one row, in the order of the columns in its `Layout`.
 pub(crate) type Values = Vec<ColumnData<'static>>;
 
 /// The reason that a row cannot be delivered.
@@ -22,7 +22,7 @@ impl From<ValueError> for RowError {
     }
 }
 
-/// A row of a snapshot, or one side of a change.
+/// The column values of a snapshot row, or the before or after image of a change.
 #[derive(Clone, Copy)]
 pub(crate) struct Image<'a> {
     pub(crate) layout: &'a Layout,
@@ -31,7 +31,8 @@ pub(crate) struct Image<'a> {
     pub(crate) values: &'a [ColumnData<'static>],
     /// The change row that has the values. `None` in a snapshot.
     pub(crate) row: Option<&'a ChangeRow>,
-    /// The other side of an update.
+    /// The values of the opposite image of an update: the before image if this is the after image,
+    /// and vice versa.
     pub(crate) other: &'a [ColumnData<'static>],
 }
 
@@ -46,8 +47,10 @@ impl<'a> Image<'a> {
         required.any(|(index, _)| matches!(self.value(index), Err(Cell::Null)))
     }
 
-    /// Returns a column's value or, as the error, the cell that a NULL stands for (see Microsoft's
-    /// page on `cdc.<capture_instance>_CT`).
+    /// Returns the value of column `index`. For a NULL, returns `Err` with the cell to deliver
+    /// instead, because a NULL in a change table can mean that the value was not recorded.
+    ///
+    /// See Microsoft's page on `cdc.<capture_instance>_CT`.
     fn value(&self, index: usize) -> Result<&'a ColumnData<'static>, Cell<'static>> {
         let present =
             |values: &'a [ColumnData<'static>]| values.get(index).filter(|value| !is_null(value));
@@ -110,8 +113,8 @@ impl SourceRow for Image<'_> {
         self.values
     }
 
-    /// Converts a row error to a fault with a suggested fix. The cause quotes a value only under
-    /// Debezium's formats, whose topics have no gap records.
+    /// Converts a row error to a `RowFault` with a suggested fix. The message quotes a column value
+    /// only if Debezium's formats are configured. Topics in those formats have no gap records.
     fn fault(RowError(cause): RowError, settings: &SourceSettings) -> RowFault {
         let fix = match settings.modes {
             None => "stop capturing the column or the table".to_owned(),

@@ -11,7 +11,7 @@ pub(crate) use image::{Image, Values};
 pub(crate) use sql_type::SqlType;
 pub(crate) use value::{Style, clock_micros, clock_text, offset_clock, size, text};
 
-/// The identity of a table, which a rename keeps.
+/// The identity of a table. It does not change when the table is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Object {
     /// The `object_id`.
@@ -60,7 +60,8 @@ pub(crate) struct Instance {
 /// A captured column.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Column {
-    /// The `column_id` in the source table, which is never used again.
+    /// The column's `column_id` in the source table. SQL Server does not reuse the id of a dropped
+    /// column.
     pub(crate) id: i32,
     /// The name in the change table.
     pub(crate) name: String,
@@ -102,7 +103,8 @@ impl SortColumn<'_> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) columns: Vec<Column>,
-    /// The indexes of the primary key's columns, or of a unique index without NULLs.
+    /// The positions of the key columns in `columns`. The key is the primary key, or else a unique
+    /// index on `NOT NULL` columns.
     pub(crate) key: Vec<usize>,
     /// The key columns that the key's index sorts in the opposite direction to its first column.
     pub(crate) reversed: Vec<usize>,
@@ -122,7 +124,8 @@ impl Layout {
         self.columns.iter().any(differs)
     }
 
-    /// Returns the columns by which a snapshot can page, in an order that the key's index provides.
+    /// Returns the key columns by which a snapshot sorts and pages, with the sort directions of the
+    /// key's index. The result is empty if any key column is unsuitable for paging.
     pub(crate) fn order(&self) -> Vec<SortColumn<'_>> {
         let column = |&index: &usize| {
             let (name, sql_type) = self.columns.get(index)?.source.as_ref()?;

@@ -8,8 +8,8 @@ use tiberius::ColumnData;
 use tiberius::time::{DateTime2, Time};
 
 const SECONDS_PER_DAY: i64 = 86_400;
-/// The days from 1970 to the year 1, one of SQL Server's two epochs (1900 is the other). Times are
-/// computed from 1970, because jiff cannot add 9,999 years to the year 1.
+/// The start of the year 1, in days relative to 1970. SQL Server counts dates from the year 1 or
+/// from 1900. The connector counts from 1970, because jiff cannot add 9,999 years to the year 1.
 const YEAR_1: i64 = -719_162;
 const YEAR_1900: i64 = -25_567;
 const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
@@ -17,9 +17,9 @@ const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 /// The notation of times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Style {
-    /// `2024-02-29 13:14:15.1200000+05:30`.
+    /// SQL notation, such as `2024-02-29 13:14:15.1200000+05:30`.
     Sql,
-    /// `2024-02-29T13:14:15.12+05:30`, as Debezium writes it.
+    /// ISO 8601 notation as Debezium writes it, such as `2024-02-29T13:14:15.12+05:30`.
     Iso,
 }
 

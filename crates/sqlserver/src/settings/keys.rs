@@ -63,7 +63,8 @@ const IGNORED: &[Ignored] = &[
     ),
 ];
 
-/// The restricted and the ignored keys that only SQL Server has, for the manual.
+/// The SQL Server configuration keys that are accepted only with certain values, and the keys that
+/// are ignored. The manual lists both groups.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
 pub(super) fn restricted() -> Vec<Restricted> {

@@ -105,7 +105,8 @@ impl Settings {
         self
     }
 
-    /// Returns true if the table is to be captured, in a database that has `all` tables.
+    /// Returns true if the settings select the table for capture. `all` lists the database's
+    /// tables, and is used to recognize the work tables of table-rebuild tools.
     pub(crate) fn selects(&self, name: &TableName, all: &[UserTable]) -> bool {
         self.tables.accepts(&name.plain()) && !self.is_work_table(name, all)
             || self.is_signal_table(name)
@@ -155,8 +156,11 @@ impl Settings {
         self.is_signal_table(name).then_some("1 = 0").or(configured).map(str::to_owned)
     }
 
-    /// Returns a table's id in descriptions (rule R9). SQL Server reuses object ids, and a restored
-    /// copy of the database has the same ones.
+    /// Returns a table's id for table descriptions (rule R9). The id is derived from the database
+    /// name, the object id and the creation time.
+    ///
+    /// The object id alone is not unique: SQL Server reuses object ids, and a restored database has
+    /// the same ones.
     pub(crate) fn table_id(&self, table: Object) -> String {
         let database = self.login.database.to_lowercase();
         new_id(&[&database, &table.id.to_string(), &table.created.to_string()])
@@ -263,7 +267,8 @@ pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
     highwater_cdc::snapshot::check_condition(&standard)
 }
 
-/// Returns the problems that belong to one key.
+/// Validates the configuration, and returns the errors that can be attributed to a single
+/// configuration key.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = highwater_cdc::debezium::keys::problems(&keys::restricted(), config);
     problems.extend(checked(config).err());

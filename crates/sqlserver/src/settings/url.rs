@@ -81,7 +81,8 @@ fn parse(text: &str) -> Result<DatabaseUrl, String> {
     Ok(url)
 }
 
-/// Splits off a value. Braces quote it, and `}}` inside them is one brace.
+/// Parses one JDBC property value from the start of `text`, and returns the value and the remaining
+/// text. A value may be quoted in braces, inside which `}}` stands for `}`.
 fn property_value(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('{') else {
         let (value, rest) = text.split_once(';').unwrap_or((text, ""));

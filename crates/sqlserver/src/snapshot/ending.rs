@@ -89,8 +89,9 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Handles a failed query. A lock conflict or a changed table causes a retry. Otherwise a
-    /// requested snapshot fails, and any other stops the task.
+    /// Handles a failed snapshot query. After a lock conflict or a schema change, the chunk is
+    /// retried. Any other server error fails a requested snapshot, or stops the task if the
+    /// snapshot is automatic.
     pub(super) async fn fail(&mut self, chunk: &Chunk, failure: Failure) -> Result<()> {
         let name = &chunk.table.name;
         if failure.number.is_none() {
@@ -112,8 +113,8 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Ends a requested snapshot and returns true if row-level security may filter the table. Any
-    /// other snapshot of such a table stops the task.
+    /// Rejects a snapshot if row-level security may filter the table. A requested snapshot is
+    /// ended, and the result is true. An automatic snapshot stops the task with an error.
     pub(super) async fn refuse_filtered(
         &mut self,
         Chunk { table, job, .. }: &Chunk,
@@ -129,7 +130,11 @@ impl SqlServer {
         Ok(true)
     }
 
-    /// Does the same as [`Self::refuse_filtered`] if the number of rows reveals a hidden policy.
+    /// Rejects a snapshot if its row count shows that a hidden row-level security policy filtered
+    /// the table.
+    ///
+    /// A requested snapshot is marked as failed, and the result is true. An automatic snapshot
+    /// stops the task with an error.
     async fn refuse_incomplete(
         &mut self,
         Chunk { table, job, .. }: &Chunk,
@@ -149,9 +154,10 @@ impl SqlServer {
         Err(error)
     }
 
-    /// Marks a table without a key as stale if a change may already be in its last snapshot, and
-    /// queues another attempt if possible. Without a key, consumers cannot merge the change with
-    /// the snapshot.
+    /// Marks a table without a key as stale if its last snapshot may already contain the change
+    /// committed at `commit_time`. Queues another snapshot if possible.
+    ///
+    /// Without a key, consumers cannot merge the change with the snapshot's rows.
     pub(crate) fn check_overlap(&mut self, table: &Table, commit_time: i64) {
         let state = self.context.state.tables().get(&table.name);
         let read = state.and_then(|state| state.keyless_read.as_ref());

@@ -1,7 +1,8 @@
-//! Reads tables in chunks, between two windows of changes.
+//! Reads table snapshots in chunks, between polls of the change tables.
 //!
-//! A chunk contains every change that was delivered before it. It may also contain changes that the
-//! capture job has not copied yet. Those follow it with whole rows, so a copy by key converges.
+//! A chunk reflects every change that was delivered before it. It may also reflect changes that the
+//! capture job has not copied yet. Those changes are delivered later with whole rows, so a consumer
+//! that applies rows by key converges to the source table.
 
 mod ending;
 pub(crate) mod request;
@@ -26,8 +27,8 @@ use crate::settings::Settings;
 use crate::source::SqlServer;
 use crate::tracking::state::Cursor;
 
-/// The longest time that an open query waits for the worker. The limit exists because the query may
-/// hold a lock (rule R8).
+/// The maximum time that an open snapshot query waits for the worker to accept records. The wait is
+/// limited because the query may hold a lock (rule R8).
 const PAUSE_LIMIT: Duration = Duration::from_secs(30);
 
 /// The resources of the running snapshots.
@@ -39,8 +40,8 @@ pub(crate) struct Snapshots {
     blocked: BTreeMap<TableName, schedule::Backoff>,
 }
 
-/// The position after a snapshot row. Few positions are stored, so the offset is built only on
-/// demand.
+/// The restart position after a snapshot row. The worker stores few of these positions, so the full
+/// offset is built only on demand.
 #[derive(Debug)]
 struct RowPosition {
     before_chunk: Arc<Offset>,
@@ -317,7 +318,8 @@ impl SqlServer {
             .change(table, op, origin, SourceBlock::at(lsn), |_| Arc::clone(&position))
     }
 
-    /// Writes the table's row with this number, counted from 1. `last` is the mark of the last row.
+    /// Writes one snapshot row. `number` counts the table's rows from 1. `last` is the
+    /// `SnapshotMark` if this is the table's last row, and `None` otherwise.
     fn row(
         &mut self,
         Chunk { table, job, stamp }: &mut Chunk,

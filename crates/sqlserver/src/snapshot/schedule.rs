@@ -48,7 +48,8 @@ impl SqlServer {
         next
     }
 
-    /// Returns the reason that a table's job cannot proceed, as the words after "waiting".
+    /// Returns the reason that a table's snapshot job cannot proceed. The text is worded to follow
+    /// "waiting" in a status message.
     pub(crate) fn obstacle(&self, name: &TableName) -> Option<&'static str> {
         let (table, job) = (self.tables.get(name)?, self.context.jobs.job(name)?);
         let own = &table.instance;
@@ -70,8 +71,9 @@ impl SqlServer {
         }
     }
 
-    /// Pauses a table's snapshot after a lock conflict. No changes were read during `spent`, so the
-    /// pause is longer than `spent`.
+    /// Pauses a table's snapshot after a lock conflict. `spent` is the duration of the blocked
+    /// query, during which no changes were streamed. The pause is longer than `spent`, so that
+    /// streaming can catch up.
     pub(super) fn back_off(&mut self, name: &TableName, spent: Duration) {
         let blocked = &mut self.snapshots.blocked;
         let last = blocked.get(name).map_or(Duration::ZERO, |backoff| backoff.pause);

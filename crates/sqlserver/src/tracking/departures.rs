@@ -15,7 +15,7 @@ use crate::preflight::tables;
 use crate::schema::{Instance, TableName, UserTable};
 use crate::source::SqlServer;
 
-/// The kind of the warning that a table's name no longer exists.
+/// The category of the warning raised when a captured table no longer exists under its name.
 const DEPARTED: &str = "departed table";
 
 impl SqlServer {
@@ -89,8 +89,9 @@ impl SqlServer {
         Ok(!exists && is_selected)
     }
 
-    /// Removes the snapshot state of stale tables that are no longer captured and were dropped,
-    /// renamed or deselected. Returns the names that are still selected but no longer exist.
+    /// Removes the snapshot state of stale tables that have been dropped, renamed or deselected
+    /// since their capture ended. Returns the names that the settings still select but that no
+    /// longer exist.
     pub(super) fn forget_untracked(&mut self, all: &[UserTable]) -> Vec<TableName> {
         let is_untracked = |(name, jobs): &(&TableName, &TableJobs<Cursor>)| {
             jobs.stale_reason().is_some() && !self.session.catalog.has(name)
@@ -116,9 +117,10 @@ impl SqlServer {
         names.filter(|name| is_gone(name) && self.settings.selects(name, all)).collect()
     }
 
-    /// Announces the tables that are known to be dropped but have no description that records the
-    /// drop. A table is removed from the stored state before its drop is written, and the process
-    /// may be killed between the two writes.
+    /// Tells consumers about dropped tables whose drop is not yet recorded in a table description.
+    ///
+    /// A table is removed from the stored state before its drop is written. The process may be
+    /// killed between the two writes.
     pub(crate) async fn recover_drops(&mut self) -> Result<()> {
         let (history, mut forgotten) = (&self.context.output.history, Vec::new());
         for description in history.current() {

@@ -7,15 +7,18 @@ use highwater_cdc::schema::{Resolved, SchemaAction, SchemaChange, SchemaHistory}
 /// The effect of a table's new version on the rows that consumers already have.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Drift {
-    /// The reason that those rows are wrong, if they are.
+    /// The reason that already delivered rows no longer match the source table. `None` if no reason
+    /// was found.
     pub(super) reason: Option<String>,
-    /// The newly delivered columns. Those rows are wrong unless all their values are NULL.
+    /// The columns that the new schema version delivers for the first time. Already delivered rows
+    /// are incomplete unless these columns are NULL in every row.
     pub(super) added: Vec<String>,
     /// The number of columns that have another type.
     pub(super) retyped: u32,
 }
 
-/// Returns the column names of all versions of a table before a new one.
+/// Returns the column names used by the schema versions of a table that precede the version in
+/// `resolved`.
 pub(super) fn earlier_names(history: &SchemaHistory, resolved: &Resolved) -> Vec<String> {
     let versions = successors(resolved.before.clone(), |version| {
         let begin = (version.from_position.as_str(), version.from_index);

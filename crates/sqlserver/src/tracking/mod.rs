@@ -22,7 +22,7 @@ use notices::Notice;
 pub(crate) use notices::{LOST_CHANGES, Notices};
 use state::{Cursor, TableState};
 
-/// The kinds of the warnings about the catalog, and about one table's hidden columns.
+/// The category of the warnings about the database's tables and capture instances.
 const CATALOG: &str = "catalog";
 const HIDDEN_COLUMNS: &str = "hidden columns";
 
@@ -81,9 +81,11 @@ impl SqlServer {
             .map_err(|failure| database.cdc_failure(failure))
     }
 
-    /// Rereads each capture instance's lowest available LSN, and fails if CDC cleanup has passed
-    /// the offset. Returns true if the tables have changed, so that rows which were read before
-    /// must be read again.
+    /// Rereads each capture instance's lowest available LSN, and fails if CDC cleanup has removed
+    /// unread changes.
+    ///
+    /// Returns true if the captured tables changed. The caller must then repeat any read that it
+    /// has not yet delivered.
     pub(crate) async fn follow_catalog(&mut self) -> Result<bool> {
         let is_changed = self.refresh().await?;
         if is_changed {
@@ -133,7 +135,7 @@ impl SqlServer {
         Ok(if is_replaced { !stops } else { is_gone })
     }
 
-    /// Returns true if every row from before the table's last DDL statement is delivered.
+    /// Returns true if all changes that precede the table's last DDL statement have been delivered.
     fn is_past_ddl(&self, instance: &Instance) -> bool {
         let offset = &self.context.offset;
         // The capture job may not have reached the statement that the catalog already shows.
@@ -144,7 +146,8 @@ impl SqlServer {
             && seen.max(read_until) >= instance.modified
     }
 
-    /// Returns the tables that need a new version. `is_changed` says that the catalog has changed.
+    /// Returns the tables whose schema version must be rebuilt. If the catalog has changed
+    /// (`is_changed`), all selected tables are returned.
     fn due_tables(&self, is_changed: bool) -> Result<Vec<Choice>> {
         let mut due = Vec::new();
         for (name, instance, continuity) in self.choices()? {

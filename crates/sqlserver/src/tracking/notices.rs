@@ -1,9 +1,10 @@
-//! Tells consumers about a table's new version, and responds if its values changed without row
-//! events (rule R7).
+//! Tells consumers about a table's new schema version, and responds if its values changed without
+//! row events (rule R7).
 //!
-//! A stored description hides its difference from the next start. The snapshot that the difference
-//! requires is therefore stored first, then the `ddl` record is written, and then the description.
-//! A gap record cannot be derived again, so its text is stored with the table until it is written.
+//! Once the new table description is stored, a restart can no longer detect the schema change. Any
+//! snapshot job that the change requires is therefore stored first, then the `ddl` record is
+//! written, and then the description. A gap record cannot be derived again, so its text is stored
+//! with the table until it is written.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ use crate::output::SourceBlock;
 use crate::schema::{Instance, TableName};
 use crate::source::SqlServer;
 
-/// The kind of the warning that a snapshot replaces lost changes.
+/// The category of the warning raised when a table's changes were lost and a new snapshot replaces
+/// them.
 pub(crate) const LOST_CHANGES: &str = "lost changes";
 
 /// The records that must still be written to tell consumers about a new table version: its
@@ -55,7 +57,7 @@ impl Notice {
     }
 }
 
-/// The notices that are not yet written.
+/// The queue of schema change notices whose records have not yet been written for consumers.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     pub(super) waiting: Vec<Notice>,
@@ -85,8 +87,10 @@ impl SqlServer {
         notices.last_position.clone()
     }
 
-    /// Writes the waiting notices. Inside a transaction it writes only their descriptions, because
-    /// a record with a later position would make streams drop the transaction's other events.
+    /// Writes the pending schema change notices. In the middle of a source transaction, only their
+    /// table descriptions are written.
+    ///
+    /// A record with a later position would make streams drop the transaction's remaining events.
     pub(crate) async fn announce(&mut self) -> Result<()> {
         let mut notices = std::mem::take(&mut self.notices.waiting);
         for notice in &mut notices {
@@ -192,8 +196,9 @@ impl SqlServer {
         }
     }
 
-    /// Responds to a capture instance that was replaced too late. Returns the text of the gap record
-    /// if a snapshot replaces the lost changes.
+    /// Handles the changes lost when a table's new capture instance started too late to continue
+    /// from the old one. Returns the text of the gap record if a snapshot replaces the lost
+    /// changes.
     pub(super) fn respond_to_loss(
         &mut self,
         name: &TableName,

@@ -32,13 +32,15 @@ pub struct Cursor {
     pub(crate) id: JobId,
     /// Whether consumers may have rows of the table from before this job.
     pub(crate) has_old_keys: bool,
-    /// The number of times that a table without a key was already read.
+    /// The number of earlier snapshot attempts for a table without a key that changed while it was
+    /// read.
     pub(crate) attempts: u32,
     pub(crate) is_begun: bool,
 }
 
 impl Cursor {
-    /// Returns the cursor of a job for a table that consumers already have.
+    /// Returns the initial cursor for a repeated snapshot, of a table whose rows consumers have
+    /// already received.
     pub(crate) fn repeat() -> Self {
         Self { has_old_keys: true, ..Self::default() }
     }
@@ -100,7 +102,7 @@ pub struct StoredTable {
     unwritten_gap: Option<String>,
 }
 
-/// The new value of an entry. `None` removes it.
+/// An update to one entry of the state topic. A `None` value removes the entry.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {

@@ -1,4 +1,4 @@
-//! Databases of one double, whose capture job scans the log at every commit.
+//! Test databases on one simulated SQL Server, whose capture job scans the log at every commit.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};

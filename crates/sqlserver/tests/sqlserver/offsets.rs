@@ -1,4 +1,5 @@
-//! Restarts at every record, Debezium's offsets, and operators' moves.
+//! Tests restarting at every record, resuming from Debezium's offsets, and offset changes by an
+//! operator.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -68,7 +69,8 @@ impl Fixture {
         Self { database, connector, config, start }
     }
 
-    /// Returns the changes up to the row 99, and all other records.
+    /// Runs a task until it delivers the row with id 99. Returns the change records and,
+    /// separately, all other records.
     async fn run(
         &self,
         offset: SourceOffset,

@@ -1,4 +1,5 @@
-//! Tables that change while the connector is stopped, and kills while it announces that.
+//! Tests tables that change while the connector is stopped, and killing the task while it reports
+//! those changes to consumers.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -84,7 +85,8 @@ impl Pipeline {
         self.run_until(settings, None).await
     }
 
-    /// Does the same as [`Self::run`], but kills the task just before the event `lost` is written.
+    /// Runs a task and returns its events. If `lost` is set, the task is killed just before that
+    /// event is written. Otherwise it runs until it has caught up.
     async fn run_until(&self, settings: &[(&str, &str)], lost: Option<&str>) -> Vec<String> {
         let connector = SqlServerConnector::default();
         let config = connector.config().parse(&self.database.properties(settings), &[]).unwrap();

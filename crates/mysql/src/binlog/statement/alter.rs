@@ -37,7 +37,8 @@ impl Alteration {
     }
 }
 
-/// One clause about a column. `is_conditional` stands for MariaDB's `IF [NOT] EXISTS`.
+/// An `ALTER TABLE` clause that changes one column. `is_conditional` is true if the clause has
+/// MariaDB's `IF [NOT] EXISTS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ColumnEdit {
     Add {
@@ -49,7 +50,7 @@ pub(crate) enum ColumnEdit {
         name: String,
         is_conditional: bool,
     },
-    /// `CHANGE` or `MODIFY`, or `RENAME COLUMN`, which has no `spec`.
+    /// A `CHANGE`, `MODIFY` or `RENAME COLUMN` clause. `spec` is `None` for `RENAME COLUMN`.
     Change {
         from: String,
         to: String,
@@ -66,7 +67,8 @@ pub(crate) struct ColumnSpec {
     /// The numbers or labels in parentheses after the type's name.
     pub(crate) arguments: Vec<String>,
     pub(crate) is_unsigned: bool,
-    /// `None` if the statement says neither `NULL` nor `NOT NULL`.
+    /// Whether the column is declared nullable. `None` if the statement has neither `NULL` nor `NOT
+    /// NULL`.
     pub(crate) is_nullable: Option<bool>,
     pub(crate) is_auto_increment: bool,
     pub(crate) placement: Option<Placement>,
@@ -76,14 +78,14 @@ pub(crate) struct ColumnSpec {
     is_generated: bool,
 }
 
-/// The place to which a clause moves a column.
+/// The column position that a `FIRST` or `AFTER` clause specifies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Placement {
     First,
     After(String),
 }
 
-/// The result of the clauses that have been read so far.
+/// The table changes collected from the DDL clauses that have been parsed so far.
 #[derive(Default)]
 struct Clauses {
     alteration: Alteration,

@@ -59,8 +59,8 @@ pub(crate) fn names_in(expression: &str) -> Vec<String> {
 }
 
 impl Lexer<'_> {
-    /// Skips whitespace and comments. The contents of `/*!50100 … */` count as code, because the
-    /// server removes the `!` from those that it skipped.
+    /// Skips whitespace and comments. The contents of a versioned comment such as `/*!50100 … */`
+    /// are read as SQL. The server removes the `!` from versioned comments that it did not execute.
     fn skip_comments(&mut self) {
         loop {
             let rest = self.rest.trim_start_matches(|letter: char| {

@@ -17,7 +17,8 @@ pub(super) struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// Consumes the next token if it is one of these keywords, separated by spaces, or this symbol.
+    /// Consumes the next token if it matches `choices`, which is either a space-separated list of
+    /// keywords or one symbol.
     pub(super) fn eat(&mut self, choices: &str) -> bool {
         let mut ahead = self.lexer.clone();
         let is_match = match ahead.next() {
@@ -92,7 +93,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Reads a table name and records an effect on it.
+    /// Parses a table name, and records that the statement has `effect` on that table.
     pub(super) fn affect(&mut self, effect: Effect) -> Option<TableName> {
         let table = self.table()?;
         self.effects.push((table.clone(), effect));
