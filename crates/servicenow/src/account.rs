@@ -34,8 +34,11 @@ enum State {
 pub(crate) type Trial<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 impl Account {
-    /// Waits until a client may send a request. Returns a lock that keeps other requests from
-    /// trying the credentials, or `None` if they have worked since the client was `created`.
+    /// Waits until a client may send a request.
+    ///
+    /// Returns `None` if the credentials have been accepted since the client was `created`.
+    /// Otherwise returns a lock that keeps other requests from trying the credentials at the same
+    /// time.
     pub(crate) async fn admit(&self, created: Instant) -> Result<Option<Trial<'_>>, Refusal> {
         if self.is_accepted(created)? {
             return Ok(None);

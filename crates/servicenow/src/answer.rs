@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::row::{self, Row};
 use crate::transport::Unanswered;
 
-/// Maximum number of characters of an instance's error message that are passed on.
+/// Maximum number of characters that are kept from an error message of the ServiceNow instance.
 const EXCERPT: usize = 500;
 
 /// Upper limit for a `Retry-After` delay.
@@ -60,7 +60,7 @@ pub(crate) enum Fault {
     /// help.
     #[error("{0}")]
     Cancelled(String),
-    /// The request was processed, but its response is over the limit.
+    /// The request was processed, but its response exceeds `snow.http.max.response.bytes`.
     #[error("the response exceeds snow.http.max.response.bytes")]
     TooLarge,
     /// The instance rejected the request, and would reject a retry too.

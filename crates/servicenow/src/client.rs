@@ -124,7 +124,7 @@ impl Client {
         Ok(())
     }
 
-    /// Waits for a permit and makes one attempt.
+    /// Waits until the concurrency limits allow a request, then makes one attempt to send `call`.
     pub(crate) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
         self.ask_in(&self.turn().await, call).await
     }

@@ -27,8 +27,8 @@ pub struct Instances {
     accounts: Shared<[u8; 32], Arc<Account>>,
     /// The warnings of running source tasks, by connector and alias, for `highwater doctor`.
     pub(crate) warnings: Shared<(String, String), Vec<Finding>>,
-    /// The time until which an abandoned write may still be running on the instance, by sink and
-    /// partition.
+    /// The time until which a write of a stopped task may still be running on the instance, by
+    /// connector name and topic partition.
     pub(crate) unsettled: Shared<(String, TopicPartition), Instant>,
 }
 

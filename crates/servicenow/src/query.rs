@@ -63,9 +63,11 @@ impl Term {
         Ok(Self { column: column.to_owned(), test: test.to_owned() })
     }
 
-    /// Builds a query that no row can match, on this term's column and with the same kind of
-    /// operator. If it returns rows, the instance ignores the term. The kind matters because range
-    /// and search operators need a different permission than equality.
+    /// Builds a query that no row can match, to test whether the instance ignores this term. If the
+    /// query returns rows, the term is ignored.
+    ///
+    /// The query uses the term's column and the same kind of operator, because range and search
+    /// operators need a different permission than equality.
     pub(crate) fn contradiction(&self) -> String {
         let Self { column, test } = self;
         let searches =

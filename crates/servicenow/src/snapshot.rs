@@ -18,7 +18,8 @@ use crate::source::table::{PREFIX, Range, Table};
 /// Maximum length of a condition in bytes, which keeps an offset under 4 kB (rule P9).
 const LONGEST_CONDITION: usize = 2_000;
 
-/// The per-table settings that determine a table's offset, plus `topic`, which is required.
+/// The per-table configuration keys that are needed to find a table's stored offset. `topic` is
+/// included only because it is a required key.
 const IDENTIFYING: [&str; 5] = ["name", "topic", "query", "query.domain", "timestamp.field"];
 
 /// A snapshot request: the tables and rows to read again.

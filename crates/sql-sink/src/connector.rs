@@ -19,7 +19,8 @@ pub struct SqlSinkConnector {
 }
 
 impl SqlSinkConnector {
-    /// Returns the sink whose defaults keep a copy of the source's tables.
+    /// Creates the sink with Highwater's class name and defaults, which keep each target table
+    /// equal to its source table.
     pub fn new() -> Self {
         Self { definition: keys::highwater(), is_debezium: false }
     }

@@ -49,7 +49,8 @@ pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
     ConnectorError { remedy: remedy.to_owned(), ..bad_record(what) }
 }
 
-/// Returns the error for records that the log no longer has.
+/// Returns the error for a position that is no longer in the topic's log, as when retention has
+/// deleted records that were not yet applied.
 pub(crate) fn position_lost(what: String) -> ConnectorError {
     let remedy = format!(
         "apply what the log still has: highwater connector stop {CONNECTOR_NAME}; highwater offsets \

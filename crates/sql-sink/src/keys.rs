@@ -1,4 +1,5 @@
-//! The keys of the two connector classes. They differ only in their defaults.
+//! The configuration keys of the SQL sink. Highwater's class and Debezium's JDBC sink class have
+//! the same keys, but different defaults.
 
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};

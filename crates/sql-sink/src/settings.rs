@@ -1,4 +1,4 @@
-//! The checked configuration.
+//! Parses and validates the SQL sink's configuration.
 
 use highwater_connector::{Config, Problem};
 use highwater_database::{Address, DatabaseUrl};
@@ -174,7 +174,8 @@ impl Settings {
         self.sweeps && self.write_mode == WriteMode::Mirror
     }
 
-    /// Returns true if a snapshot or a truncate can delete rows, so that a table can have only one source.
+    /// Returns true if these settings let a snapshot or a truncate delete target rows. Each target
+    /// table may then receive rows from only one source table.
     pub(crate) fn deletes_rows(&self) -> bool {
         self.sweeps || self.truncates && self.write_mode != WriteMode::History
     }

@@ -98,7 +98,8 @@ impl Database {
         }))
     }
 
-    /// Returns the rule that names the copies of a source's tables in this database.
+    /// Returns the rule that maps source table names to the names of their target tables in this
+    /// database.
     ///
     /// # Errors
     /// If the query fails.

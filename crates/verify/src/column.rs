@@ -1,8 +1,8 @@
-//! Column types, and the SQL that prints their values alike in both engines.
+//! Column types, and the SQL that converts their values to the same text in PostgreSQL and MySQL.
 
 use crate::Engine;
 
-/// A class of column types that need the same SQL.
+/// A group of column types whose values are converted to text by the same SQL expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Boolean,
@@ -124,7 +124,8 @@ impl Column {
         }
     }
 
-    /// Returns SQL for a text that does not depend on the engine, or on the type's width and scale.
+    /// Returns an SQL expression for the column's value as normalized text. The text does not
+    /// depend on the engine, or on the type's width and scale.
     pub(crate) fn normal(&self) -> String {
         let column = self.sql();
         match (self.engine, self.kind) {
@@ -146,7 +147,8 @@ impl Column {
         }
     }
 
-    /// Returns a literal for comparisons with this column, from the text of either side's value.
+    /// Formats `text` as an SQL literal that can be compared with this column. The text may come
+    /// from the source or the target database.
     pub(crate) fn literal(&self, text: &str) -> String {
         let quoted = self.engine.literal(text);
         let hex = text.strip_prefix(r"\x").filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));

@@ -11,7 +11,7 @@ pub struct Database {
     pub(crate) session: ReadOnlySession,
     /// The kind of database.
     pub engine: Engine,
-    /// The database of the URL.
+    /// The name of the database that the connection URL specifies.
     pub name: String,
     /// The server's identity, which is equal for two sessions only if they are on the same server.
     pub server: String,
@@ -54,7 +54,7 @@ impl Database {
     /// Returns the first field of a query's first row, or an empty string.
     ///
     /// # Errors
-    /// As [`Self::rows`].
+    /// If the statement fails or the connection breaks.
     pub async fn value(&mut self, sql: &str) -> Result<String, Error> {
         self.session.value(sql).await
     }

@@ -13,13 +13,13 @@ use crate::column::{Column, Kind};
 /// The representation in which a source column and its target column are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
-    /// Numbers and times, without trailing zeros.
+    /// Numbers and times are compared as text without trailing fractional zeros.
     Scalar,
     Binary,
-    /// The printed text.
+    /// Values are compared as the text that the database prints for them.
     Text,
-    /// The printed text without trailing spaces. Holds the width of the `char(n)` column, which
-    /// limits their number.
+    /// Values are compared as text without trailing spaces. The number is the width of the source's
+    /// `char(n)` column, which limits the number of spaces.
     Padded(usize),
     Float {
         is_single: bool,
@@ -48,7 +48,7 @@ impl Form {
         !matches!(self, Self::Float { .. } | Self::Json)
     }
 
-    /// Returns SQL for the column's text in this form.
+    /// Returns an SQL expression that converts the column's value to the text that is compared.
     pub(crate) fn text(self, column: &Column) -> String {
         match self {
             Self::Scalar | Self::Float { .. } => column.normal(),
@@ -57,7 +57,8 @@ impl Form {
         }
     }
 
-    /// Returns SQL for a short text without a comma that identifies the value, or `n` for NULL.
+    /// Returns an SQL expression for the column's part of the row hash. The result is a short text
+    /// without commas: a normalized value, a SHA-256 hash, or `n` for NULL.
     pub(crate) fn token(self, column: &Column) -> String {
         let token = match (self, column.engine) {
             (Self::Scalar, _) => column.normal(),

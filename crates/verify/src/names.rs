@@ -1,4 +1,4 @@
-//! Table names, and the name that the SQL sink gives a table's copy.
+//! Table names, and the rule by which the SQL sink names the target table of a source table.
 
 use crate::Engine;
 
@@ -47,7 +47,7 @@ impl TargetNames {
         TableName { schema: self.default_schema.clone(), table: table.to_owned() }
     }
 
-    /// Returns the name of a source table's copy.
+    /// Returns the name of the target table to which the SQL sink writes a source table.
     pub fn of(&self, TableName { schema, table }: &TableName) -> TableName {
         let named = |schema: &str, table: String| TableName { schema: schema.to_owned(), table };
         let Some(format) = &self.format else {

@@ -1,4 +1,5 @@
-//! Matches a table's columns with those of its copy, and builds the statements for each side.
+//! Matches the columns of a source table with those of its target table, and builds the queries for
+//! each database.
 
 use crate::Engine;
 use crate::catalog::Table;
@@ -29,7 +30,7 @@ pub(crate) enum Selection<'a> {
     Buckets(&'a [String]),
 }
 
-/// A source table and its copy.
+/// A source table and its target table, with their columns matched for comparison.
 pub(crate) struct Pair {
     pub(crate) sides: [Side; 2],
     /// The source's columns that the target lacks.
@@ -107,12 +108,14 @@ impl Side {
         }
     }
 
-    /// Returns the number of fields with which each row of [`Self::hashes`] and [`Self::details`] begins.
+    /// Returns the number of key fields at the start of each result row of [`Self::hashes`] and
+    /// [`Self::details`].
     pub(crate) fn key_width(&self) -> usize {
         self.key.len().max(1)
     }
 
-    /// Returns SQL for 60 bits of the hash of the selected columns. Sums of such hashes are exact.
+    /// Returns an SQL expression for a 60-bit hash of the columns whose `Form` satisfies `has`. The
+    /// databases can sum such hashes without rounding.
     fn hash(&self, has: fn(Form) -> bool) -> String {
         let columns = self.columns.iter().filter(|(_, form)| has(*form));
         let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
@@ -216,7 +219,8 @@ impl Side {
         (!any.is_empty()).then(|| self.select("1", [any]) + " LIMIT 1")
     }
 
-    /// Returns a query for the key that ends a range of this many rows.
+    /// Returns a query for the last key of the next range. The range starts after the key `after`
+    /// and contains `rows` rows.
     pub(crate) fn boundary(&self, after: Option<&Key>, rows: u64) -> String {
         // A later enum column only moves the boundary by a few rows, so it keeps the index's order.
         let order = self.key_columns().enumerate().map(|(at, (column, _))| match column.kind {
@@ -228,7 +232,8 @@ impl Side {
         format!("{select} ORDER BY {} LIMIT 1 OFFSET {}", joined(order, ", "), rows - 1)
     }
 
-    /// Returns a query for the number of rows and the sum of their hashes, of at most `limit` rows.
+    /// Returns a query for the row count and the sum of the row hashes in a key range. The query
+    /// reads at most `limit` rows.
     pub(crate) fn checksum(&self, range: Selection<'_>, limit: u64) -> String {
         let rows = self.select(&(self.hash(|_| true) + " AS h"), self.conditions(range));
         format!("SELECT COUNT(*), SUM(h) FROM ({rows} LIMIT {limit}) r")

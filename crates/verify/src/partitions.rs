@@ -1,15 +1,18 @@
-//! Decides under which names partitioned tables are compared. A target has either such a table or
-//! its partitions, depending on the publication and the sink's settings.
+//! Decides whether a partitioned source table is compared as a whole or partition by partition.
+//!
+//! The target has either one table for all partitions or a table for each, depending on the
+//! publication and the sink's settings.
 
 use std::collections::BTreeSet;
 
 use crate::{Database, Engine, Error, Listed, TableName, TargetNames};
 
-/// A source table to compare with its copy.
+/// A source table to compare with its target table, optionally limited to some of its partitions.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Subject {
     pub(crate) name: TableName,
-    /// The partitions whose rows the copy should have. Empty if it should have all rows.
+    /// The source partitions whose rows the target table should have. Empty if it should have all
+    /// rows of the source table.
     partitions: Vec<TableName>,
 }
 
@@ -26,7 +29,8 @@ impl Subject {
     }
 }
 
-/// Returns what to compare for the selected `tables`.
+/// Returns the source tables to compare for the selected `tables`. Partitions are compared through
+/// their partitioned table if the target has that table.
 pub(crate) async fn subjects(
     target: &mut Database,
     names: &TargetNames,
@@ -51,7 +55,8 @@ pub(crate) async fn subjects(
     Ok(choose(tables, &copied))
 }
 
-/// Chooses the subjects, given the source tables whose names the target has.
+/// Chooses which partitioned tables, partitions and plain tables to compare. `copied` contains the
+/// source tables that have a target table.
 fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Subject> {
     let whole: BTreeSet<_> =
         tables.iter().map(|table| &table.name).filter(|name| copied.contains(name)).collect();

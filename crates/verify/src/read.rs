@@ -50,7 +50,8 @@ pub(crate) async fn hashes_by_key(
     Ok(sides)
 }
 
-/// Runs a query on both sides at once, and folds the rows of each.
+/// Runs a query on the source and the target concurrently. `fold` accumulates the result rows of
+/// each database into a separate value.
 pub(crate) async fn both<T: Default>(
     [source, target]: &mut [Database; 2],
     pair: &Pair,

@@ -2,7 +2,7 @@
 
 use crate::{Error, TableName};
 
-/// The way in which a key differs.
+/// The way in which the source and the target differ for one row key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DifferenceKind {
     /// The target lacks the row.
@@ -17,10 +17,10 @@ pub enum DifferenceKind {
 }
 
 impl DifferenceKind {
-    /// All verdicts, in the order of [`TableReport::counts`].
+    /// All kinds of difference, in the order of [`TableReport::counts`].
     pub const ALL: [Self; 4] = [Self::Missing, Self::Extra, Self::Different, Self::Unsettled];
 
-    /// Returns the word for this verdict in a report.
+    /// Returns the name of this kind of difference, as printed in a report.
     pub const fn name(self) -> &'static str {
         ["missing", "extra", "different", "unsettled"][self as usize]
     }
@@ -57,7 +57,7 @@ pub struct TableReport {
     pub fetched: u64,
     /// The number of rows for each of [`DifferenceKind::ALL`].
     pub counts: [u64; 4],
-    /// The first keys that are not known to be equal.
+    /// The first rows that differ or could not be confirmed as equal, up to `Options::max_keys`.
     pub differences: Vec<Difference>,
     /// Whether the comparison ended early, because too many rows differ.
     pub is_abandoned: bool,

@@ -11,13 +11,14 @@ use crate::form::digest;
 /// The most versions of a source row that are remembered.
 const MAX_VERSIONS: usize = 1024;
 
-/// The state of one key on one side. The default is that of an absent row.
+/// The rows that one database, source or target, has for one key. The default value means that
+/// there is no such row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Row {
     /// The values to compare: the number of rows with this key, then the sum of those rows' digests
     /// for each column.
     aspects: Vec<u64>,
-    /// The values that name a row without a key.
+    /// The column values that identify the row in the report, if its table has no key.
     pub(crate) label: Fields,
 }
 
@@ -38,7 +39,7 @@ impl Row {
 /// The result of reading a key again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Observation {
-    /// The target has a version that the source has had.
+    /// The target row equals the current or an earlier observed version of the source row.
     Equal,
     /// The source row has changed again. Frequent reads have a better chance to see the target
     /// match it.
@@ -50,7 +51,7 @@ pub(crate) enum Observation {
 #[derive(Debug, Default)]
 pub(crate) struct Suspect {
     pub(crate) rows: [Row; 2],
-    /// The digests of the source's versions.
+    /// The digests of the versions of the source row that have been observed.
     versions: HashSet<u64>,
     /// For each entry of `Row::aspects`, the time since which the target has had a value that was
     /// never seen in the source.
@@ -80,7 +81,8 @@ impl Suspect {
         if is_new { Observation::Changing } else { Observation::Unchanged }
     }
 
-    /// Returns the verdict, and the positions of the columns that have been wrong for the whole `window`.
+    /// Returns the kind of difference for this key, and the positions of the columns that have
+    /// differed for at least the duration `window`.
     pub(crate) fn verdict(&self, window: Duration, now: Instant) -> (DifferenceKind, Vec<usize>) {
         let is_wrong =
             |at: &usize| self.wrong_since[*at].is_some_and(|since| since + window <= now);
@@ -94,7 +96,8 @@ impl Suspect {
         }
     }
 
-    /// Returns the number of rows that the verdict is about.
+    /// Returns the number of rows to report for this key: the difference between the source's and
+    /// the target's row counts, but at least 1.
     pub(crate) fn count(&self) -> u64 {
         self.rows[0].aspect(0).abs_diff(self.rows[1].aspect(0)).max(1)
     }

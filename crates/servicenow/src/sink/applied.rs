@@ -26,8 +26,8 @@ pub(super) enum Effect {
     Unknown,
 }
 
-/// Returns whether a column's value can be read back. Journals read as empty, and passwords as
-/// hashes.
+/// Returns true if a response shows a column's value as it was written. Journal columns are
+/// returned empty, and password columns as hashes.
 pub(super) fn is_readable(column: &str, internal_type: &str) -> bool {
     let is_secret = [column, internal_type].iter().any(|text| text.contains("password"));
     !is_secret && !internal_type.starts_with("journal") && !JOURNALS.contains(&column)

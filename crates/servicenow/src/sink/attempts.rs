@@ -115,8 +115,10 @@ impl<'a> Attempts<'a> {
         sleep(time).await;
     }
 
-    /// Waits before a retry. The backoff is enough if the instance has ended the request. Otherwise
-    /// the wait lasts until the request cannot be running any more.
+    /// Waits before a failed request is retried.
+    ///
+    /// If the instance has finished processing the request, the normal backoff applies. Otherwise
+    /// the wait lasts until the request can no longer be running on the instance.
     pub(super) async fn pause_or_settle(&mut self, fault: &Fault) {
         match fault {
             Fault::Failed(_) => self.pause(fault).await,

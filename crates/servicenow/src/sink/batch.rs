@@ -1,6 +1,7 @@
-//! Combines concurrently waiting requests into one Batch API request. The API continues after a
-//! failed item, which could break a lane's order, but no two waiting requests belong to the same
-//! lane.
+//! Combines requests that are waiting at the same time into one Batch API request.
+//!
+//! The API continues after a failed item. This cannot reorder writes, because records that must
+//! stay in order never wait for a batch at the same time.
 
 use std::sync::Arc;
 

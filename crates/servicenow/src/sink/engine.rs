@@ -1,5 +1,5 @@
-//! Runs the lanes' jobs. A record is complete only once it is written, or once its rejection is
-//! queued for a topic.
+//! Runs the write jobs of queued records. A record is complete only once it is written, or once its
+//! rejection is queued for a topic.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -80,7 +80,7 @@ struct Partition {
     opened: Opened,
     /// The numbers of the partition's incomplete jobs.
     incomplete: BTreeSet<u64>,
-    /// The highest number of any job that has started.
+    /// The highest sequence number among the partition's jobs that have started.
     begun: u64,
     /// Whether the partition is being drained. Only jobs numbered below `begun` may then start, so
     /// that no unwritten record remains before a written one.
@@ -90,8 +90,8 @@ struct Partition {
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The queued jobs of each lane, a queue that is written in order. The first job of a lane is
-    /// ready, running or failed.
+    /// The queued jobs of each lane (a partition and an ordering key), in write order. Only the
+    /// first job of a lane can be ready, running or failed.
     lanes: BTreeMap<Lane, VecDeque<Arc<Job>>>,
     ready: BTreeMap<u64, Arc<Job>>,
     accepted: u64,

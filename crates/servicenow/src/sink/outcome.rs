@@ -13,7 +13,7 @@ pub(super) struct Written {
     pub(super) status: u16,
     pub(super) id: Option<String>,
     pub(super) request_id: Option<String>,
-    /// The columns in the response.
+    /// The row that the instance returned in its response to the write.
     pub(super) row: Row,
 }
 

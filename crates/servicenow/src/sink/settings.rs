@@ -27,8 +27,8 @@ pub(super) struct Operations {
     /// Name of the header; empty if no header is read.
     pub(super) header: String,
     pub(super) is_header_required: bool,
-    /// Whether to obey the operation header on report records of another sink, where it only
-    /// describes a past write.
+    /// Whether the operation header is obeyed on a record that is another ServiceNow sink's report.
+    /// In a report, the header only describes a past write.
     pub(super) obeys_reports: bool,
     /// The operation for a record without the header. With `None`, it is inferred from the record's
     /// key and value.
@@ -42,7 +42,8 @@ pub(super) enum Creates {
     Repeated,
     /// The create is never retried after an unknown outcome.
     Once,
-    /// The row is first looked up by this column.
+    /// Before a row is created, the sink looks for an existing row with the record's value in this
+    /// correlation column.
     Correlated(String),
     /// The row's ID is derived from the record.
     Derived,

@@ -44,8 +44,8 @@ impl WritingTask {
         Self { instances, config, settings: Arc::new(settings), engine: None }
     }
 
-    /// Applies a change to the engine's state. Returns the default value before the start and after
-    /// the stop.
+    /// Calls `change` on the state of the running write engine. If the task is not running, returns
+    /// `T::default()` instead.
     fn change<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         self.engine.as_ref().map(|engine| engine.change(change)).unwrap_or_default()
     }

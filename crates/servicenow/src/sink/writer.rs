@@ -187,8 +187,11 @@ impl Writer<'_> {
         }
     }
 
-    /// Handles a 404 response. It counts as success if an earlier delivery may have deleted the row
-    /// (`deleted`), unless the row exists and is only hidden from the user.
+    /// Handles a 404 response to a write. `deleted` is true if an earlier delivery of the records
+    /// may have deleted the row.
+    ///
+    /// In that case the write counts as successful, unless the row exists and is only hidden from
+    /// the user.
     async fn not_found(
         &mut self,
         write: &Write,

@@ -1,5 +1,8 @@
-//! Tracks the emitted row versions that will be read again. Versions expire by time, never by
-//! count. With a fixed-size set, a larger overlap would be emitted again at every poll.
+//! Remembers the emitted row versions that a later poll will read again, so that they are not
+//! emitted twice.
+//!
+//! Versions expire by time, never by count. With a fixed-size set, reread rows that did not fit
+//! would be emitted again at every poll.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,4 +1,5 @@
-//! Resolves the target of an operator's move, and describes its consequences.
+//! Computes the new offset when an operator moves a table's offset, and describes the consequences
+//! of the move.
 
 use std::cmp::Ordering;
 
@@ -34,8 +35,11 @@ pub(super) fn wanted(
     Ok(Some(offset))
 }
 
-/// Compares two offsets. An offset that is ahead in either rows or deletes is the greater. Returns
-/// `None` if their fingerprints differ.
+/// Compares two offsets of a table. `left` is greater if it is ahead in reading either changed rows
+/// or deletes.
+///
+/// Returns `None` if the offsets have different fingerprints, which means that they were stored for
+/// different queries.
 pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     fn cursor<'a>(offset: &'a SourceOffset, prefix: &str) -> Option<(&'a str, bool, &'a str)> {
         let id = offset.text(&format!("{prefix}sys_id")).unwrap_or_default();

@@ -86,9 +86,9 @@ pub(crate) struct Snapshot {
     pub(crate) rows: u64,
     /// The minimum number of rows that access rules hid from this snapshot.
     pub(crate) hidden_rows: usize,
-    /// The cause of a failure.
+    /// The reason why the snapshot failed, if it did.
     pub(crate) reason: String,
-    /// The last row emitted.
+    /// The timestamp and ID of the last row that the snapshot emitted.
     pub(crate) cursor: Option<Cursor>,
 }
 
@@ -152,7 +152,8 @@ pub(crate) struct Offset {
 }
 
 impl Offset {
-    /// Reads a table's stored offset, or returns the offset before its first record.
+    /// Parses a table's stored offset. If none is stored, returns the initial offset, at which no
+    /// row has been read.
     pub(crate) fn of(stored: Option<&SourceOffset>, table: &Table) -> Result<Self, String> {
         let fingerprint = table.fingerprint.clone();
         match stored.filter(|stored| !stored.0.is_empty()) {

@@ -1,4 +1,5 @@
-//! Fetches the first rows of a window, and verifies that each is within the window and in order.
+//! Fetches the first page of a range of rows, and verifies that each row is within the range and in
+//! order.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ pub(super) struct Page {
     /// The page's rows, without the skipped ones.
     pub(super) rows: Vec<PositionedRow>,
     pub(super) evidence: Evidence,
-    /// The cause of the first skipped row.
+    /// The reason why the page's first skipped row was skipped.
     pub(super) skipped: Option<Error>,
     /// The configured columns that some rows lack, each with the number of those rows.
     pub(super) missing: BTreeMap<String, usize>,

@@ -1,4 +1,4 @@
-//! Reads one table in repeated sweeps.
+//! Polls one ServiceNow table repeatedly for new and changed rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,10 @@ use crate::counters::{self, Counters};
 use crate::error::Error;
 use crate::query::is_literal;
 
-/// Interval at which a table's time zone and query are validated again. A switch to daylight saving
-/// time could make queries skip an hour of rows; a shorter interval detects the switch at the first
-/// row after it.
+/// Interval at which a table's time zone and query are validated again.
+///
+/// A switch to daylight saving time could make queries skip an hour of rows. The interval is
+/// shorter than an hour, so the switch is detected at the first row after it.
 const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
 /// Number of successful pages after which a reduced page limit is doubled.
@@ -53,7 +54,8 @@ pub(crate) struct Reader {
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
-    /// The result of evaluating the previous page.
+    /// The outcome of the previous page request, such as whether the read position advanced or the
+    /// page must be requested again.
     verdict: PageOutcome,
     ask: PageRequest,
     /// Whether the current poll omits row counts, and requests one only if a page is inconclusive
@@ -214,9 +216,10 @@ impl Reader {
         Ok(Some(rows))
     }
 
-    /// Checks the page for missing columns. An access rule can hide a column in some rows, which
-    /// are delivered without it. A column that no row has is misspelled or entirely hidden, which
-    /// is an error.
+    /// Checks that the page's rows contain the configured columns.
+    ///
+    /// An access rule can hide a column in some rows. Those rows are delivered without the column.
+    /// A column that no row has is an error, because it is misspelled or entirely hidden.
     fn check_columns(&mut self, Page { rows, missing, .. }: &Page) -> Result<(), Error> {
         if rows.is_empty() {
             return Ok(());

@@ -1,5 +1,5 @@
-//! One pass over a table up to a horizon, which advances only past ranges that are proven to be
-//! read. No I/O.
+//! Chooses the row ranges to request in one pass over a table, up to a fixed timestamp. The read
+//! position advances only past ranges that are proven to be completely read. No I/O.
 //!
 //! The instance sorts, applies the limit, and only then removes the rows that the user may not see
 //! (KB3047115). A page is therefore complete up to its last row, but a short or empty page says
@@ -18,8 +18,8 @@ const TRUSTED_PAGE: usize = 1_000;
 /// limit.
 const LONGEST_PAGE: usize = 10_000;
 
-/// Number of empty query ranges after which a reduced range width is doubled. `FILLED_WINDOWS` is
-/// the same for ranges with rows.
+/// Number of query ranges without rows after which a reduced time range is doubled in width.
+/// `FILLED_WINDOWS` is the corresponding number for ranges that contain rows.
 const EMPTY_WINDOWS: u32 = 2;
 const FILLED_WINDOWS: u32 = 16;
 
@@ -98,8 +98,10 @@ impl Sweep {
         width > 1
     }
 
-    /// Widens a reduced query range after successful reads: quickly over empty ranges, and
-    /// otherwise slowly, because each cancelled query uses up a whole transaction quota.
+    /// Widens the time range of queries again after successful reads.
+    ///
+    /// The range grows quickly while queries return no rows. Otherwise it grows slowly, because
+    /// each cancelled query uses up a whole transaction quota.
     fn widen(&mut self, is_empty: bool) {
         self.successes = self.successes.saturating_add(1);
         if self.successes >= if is_empty { EMPTY_WINDOWS } else { FILLED_WINDOWS } {

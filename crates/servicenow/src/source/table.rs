@@ -205,8 +205,8 @@ impl Table {
         })
     }
 
-    /// Returns the table settings with which a snapshot reads `range`. They have no overlap, so a
-    /// snapshot resumes right after its last row.
+    /// Returns the table settings with which a snapshot reads `range`. These settings reread no
+    /// earlier rows, so an interrupted snapshot resumes right after its last row.
     pub(super) fn snapshot(&self, range: &Range) -> Result<Self, Problem> {
         let condition =
             BaseQuery::parse(&range.condition).map_err(|why| Problem::new("--where", why))?;

@@ -99,8 +99,8 @@ fn readers(
 }
 
 impl Run {
-    /// Stores the offset after the current page before taking the next one, so that a crash repeats
-    /// at most one page.
+    /// Stores the offset of the last emitted record, then waits up to `patience` for the next page
+    /// of rows. Storing the offset first means that a crash repeats at most one page.
     async fn turn_page(&mut self, patience: Duration) -> Result<(), ConnectorError> {
         if self.emitted.cursor.is_some() {
             self.emitted.phase = self.standing.borrow().phase;

@@ -52,8 +52,8 @@ impl TableValidator<'_> {
         }
     }
 
-    /// Runs [`Self::vet`] on a row from `sample`, or from a much larger sample if access rules hide
-    /// all of those rows.
+    /// Validates the time zone and the query with [`Self::vet`], using a row from `sample`. If
+    /// `sample` is empty, as when access rules hide its rows, a much larger sample is fetched.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
@@ -158,9 +158,11 @@ impl TableValidator<'_> {
         timeout(COUNT_TIMEOUT, check).await.ok().flatten().unwrap_or(0)
     }
 
-    /// Returns the columns that are in the dictionary but in no sampled row, so access rules
-    /// probably hide them. Returns none if only chosen columns are read, the dictionary is
-    /// unreadable, or the table is a view.
+    /// Returns the columns that are in the table's dictionary but in no sampled row. Access rules
+    /// probably hide these columns.
+    ///
+    /// The result is empty if a column list is configured, if the dictionary is unreadable, or if
+    /// the table is a view.
     pub(super) async fn hidden_columns(self, sample: &[Row]) -> Vec<String> {
         if sample.is_empty() || !self.table.columns.is_empty() {
             return Vec::new();

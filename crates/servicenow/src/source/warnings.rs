@@ -8,9 +8,9 @@ use super::table::{PREFIX, Table};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Omissions {
     pub(super) hidden_rows: usize,
-    /// The cause of the first skipped row.
+    /// The reason why the first skipped row could not be delivered.
     pub(super) skipped: Option<String>,
-    /// The first listed column that a row lacked.
+    /// The name of the first configured column that was missing from a row.
     pub(super) missing_column: Option<String>,
 }
 

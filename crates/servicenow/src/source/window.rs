@@ -93,8 +93,11 @@ impl Window {
         }
     }
 
-    /// Returns a boundary at which the range can be split, or `None`. It prefers the end of the
-    /// rows that share the first ID, then a middle time, then a middle ID.
+    /// Returns a boundary that splits this range of rows in two, or `None` if the range cannot be
+    /// split.
+    ///
+    /// If the range starts just before an ID, the split follows the rows with that ID. Otherwise
+    /// the range is split at its middle second or, within a single second, at a middle ID.
     pub(super) fn middle(&self) -> Option<RowBoundary> {
         let (first, last) = (self.from.next_second(), self.to.second());
         match &self.from {

@@ -1,4 +1,4 @@
-//! Deletes from `sys_audit_delete`.
+//! Tests that the source emits the deletes that `sys_audit_delete` records.
 
 use highwater_connector::Value;
 use highwater_servicenow_sim::row;

@@ -1,4 +1,5 @@
-//! The source stops with a specific error wherever the instance would let it go wrong silently.
+//! Tests that the source stops with a specific error in cases where the instance would silently
+//! return wrong or incomplete results.
 
 use highwater_connector::SourceConnector as _;
 use highwater_servicenow_sim::{literal, row};

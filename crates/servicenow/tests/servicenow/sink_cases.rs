@@ -1,4 +1,4 @@
-//! Specific writing scenarios.
+//! Tests of individual scenarios in which the sink writes records to the simulated instance.
 
 use highwater_servicenow_sim::{Fault, Scheduled, row};
 use serde_json::{Value, json};

@@ -27,8 +27,8 @@ struct Schedule {
     delay_ms: u64,
     /// The target row of each record.
     rows: Vec<usize>,
-    /// The crashes to simulate. Each gives the number of requests before a commit, of further
-    /// requests before the crash, and of tasks after the restart.
+    /// The crashes to simulate. Each tuple holds the number of requests before a commit, the number
+    /// of requests between that commit and the crash, and the number of tasks after the restart.
     crashes: Vec<(u8, u8, i32)>,
 }
 

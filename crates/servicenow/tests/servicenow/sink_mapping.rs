@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 use crate::sink_rig::{Sink, id};
 use crate::world::{World, holds};
 
-/// Writes a record, and returns its request as `METHOD table/id body` or the reason for its
-/// rejection. `A` replaces the test row's ID.
+/// Writes a record through the sink. Returns the resulting request as `METHOD table/id body`, or
+/// the reason why the record was rejected. The test row's ID is shown as `A`.
 async fn request(keys: &str, record: &Value) -> String {
     let world = World::new(1);
     for id in [&*id(1), "global"] {

@@ -161,8 +161,9 @@ fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> CaseResult {
     Ok(())
 }
 
-/// Checks that each row version passes a data stream's duplicate filter exactly once. The filter
-/// forgets identities older than `repeats_from` plus `forgetfulness`.
+/// Checks that each row version passes a data stream's duplicate filter exactly once.
+/// `forgetfulness` is added to `repeats_from` to give the time before which the filter forgets
+/// rows.
 fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> CaseResult {
     let (mut remembered, mut all, mut passed) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for record in runs.iter().flat_map(|run| &run.records) {

@@ -22,7 +22,8 @@ pub(crate) const INCIDENTS: &str = "snow.tables=t; t.name=incident; t.topic=inci
 /// Text that appears in the request line of every page request.
 pub(crate) const PAGE: &str = "^ORDERBYsys_updated_on";
 
-/// One run of a table's reader, from its start to its end.
+/// The records, stored offsets and error that a table's reader produced between one start and the
+/// following stop or crash.
 #[derive(Clone, Default)]
 pub(crate) struct Run {
     pub(crate) from: Option<SourceOffset>,
@@ -40,7 +41,7 @@ impl Run {
     }
 }
 
-/// The runs of one partition.
+/// The simulated log of one source partition, with one `Run` for each start of its reader.
 #[derive(Default)]
 pub(crate) struct Log(pub(crate) Mutex<Vec<Run>>);
 
@@ -119,8 +120,8 @@ impl Source {
         }
     }
 
-    /// Simulates a crash. Of the records after the stored offset, the first `kept` reach the log,
-    /// and the offset of the one at index `stored` is saved.
+    /// Simulates a crash that keeps only the first `kept` records after the stored offset. If the
+    /// record at index `stored` among them exists, its offset is also stored.
     pub(crate) async fn crash(&mut self, kept: usize, stored: usize) {
         self.readers.shutdown().await;
         for log in self.logs.values() {

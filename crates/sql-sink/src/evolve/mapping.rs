@@ -17,26 +17,27 @@ pub(crate) struct Mapping {
     pub(crate) id: String,
     /// The current name of the target table.
     pub(crate) table: TableName,
-    /// The target table name that is derived from the source table's name. `table` differs from it
-    /// while the table has a placeholder name (see `set_aside`), or if somebody renamed the table
-    /// before the sink did.
+    /// The target table name that is derived from the source table's name.
+    ///
+    /// `table` differs from this name while the target table has a placeholder name (see
+    /// `set_aside`), or if somebody renamed the target table before the sink did.
     pub(crate) wanted: TableName,
     /// The source connector's `topic.prefix` and the source table's full name.
     pub(crate) origin: Option<(String, String)>,
     pub(crate) generation: String,
-    /// The revision of the newest description that was applied.
+    /// The revision of the newest source table description that was applied to the target table.
     pub(crate) revision: u32,
     pub(crate) marker: Option<Marker>,
     /// Whether the sink created the table, and so may drop it.
     pub(crate) is_created: bool,
     pub(crate) is_dropped: bool,
-    /// Whether this source table has no target table to itself. The sink then finds the table and
-    /// its columns by name, not by id.
+    /// Whether this source table lacks a target table for its exclusive use. The sink then finds
+    /// the target table and its columns by name, not by id.
     pub(crate) is_shared: bool,
     /// Whether the source's partitions have target tables of their own.
     pub(crate) is_split: bool,
-    /// Whether rows have arrived under this table's own name instead of a partition's. If so, the
-    /// table may have partitions that the sink does not know.
+    /// Whether rows have arrived under the name of this partitioned table instead of a partition's
+    /// name. If so, the table may have partitions that the sink does not know.
     pub(crate) has_own_rows: bool,
     /// The partition details, if this source table is a partition whose rows are written to the
     /// target table of its partitioned table.
@@ -48,8 +49,8 @@ pub(crate) struct Mapping {
     /// The ids of the columns whose values are missing or wrong in the target until a snapshot
     /// supplies them. If whole rows are missing, the list contains the table's id.
     pub(crate) unfilled: Vec<String>,
-    /// The names of the target columns that can be assigned to a source column without a check for
-    /// existing values, because the sink is adding them or has already checked them.
+    /// The names of the target columns that need no check for existing values before they are
+    /// assigned to a source column. The sink is adding these columns or has already checked them.
     #[serde(skip)]
     pub(crate) cleared: Vec<String>,
 }
@@ -91,9 +92,10 @@ pub(super) struct SourceColumn {
 #[serde(rename_all = "snake_case")]
 pub(super) enum ColumnState {
     Delivered,
-    /// Records lack the column, but the source may still have it.
+    /// The change records no longer contain the column, but the source table may still have it.
     Withheld,
-    /// The source has dropped the column, or its values were copied to its new name.
+    /// The target column is no longer needed. Either the source dropped the column, or the source
+    /// renamed it and the sink copied its values to a column with the new name.
     Obsolete,
 }
 
@@ -139,8 +141,9 @@ impl Mapping {
         self.is_created && !table.is_linked && table.columns.iter().all(is_copied)
     }
 
-    /// Takes over the target table of another source table. The old column ids get a prefix,
-    /// because ids are unique only within one source table.
+    /// Takes over the target table of another source table, whose mapping is `previous`. The
+    /// inherited column ids get the prefix `~`, because ids are unique only within one source
+    /// table.
     pub(crate) fn inherit(&mut self, previous: &Self) {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
         (self.marker, self.columns) = (previous.marker.clone(), previous.columns.clone());
@@ -155,8 +158,8 @@ impl Mapping {
         self.columns.iter().find(|column| column.id() == Some(id))
     }
 
-    /// Looks up a column that records currently contain by its source-derived `name`, and returns
-    /// its id and its actual name in the target.
+    /// Returns the id and the actual target name of the source column called `name`. Only columns
+    /// that the change records currently contain are searched.
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {
         self.columns.iter().find_map(|column| {
             let source =
@@ -165,7 +168,8 @@ impl Mapping {
         })
     }
 
-    /// Returns true if a column has another source name or type than in an `earlier` mapping.
+    /// Returns true if any source column has a different name or type in this mapping than in the
+    /// `earlier` mapping.
     pub(crate) fn contradicts(&self, earlier: &Self) -> bool {
         self.columns.iter().filter_map(|column| column.holds.as_ref()).any(|now| {
             let old = earlier.column(&now.id).and_then(|column| column.holds.as_ref());
@@ -191,9 +195,11 @@ impl Mapping {
         })
     }
 
-    /// Finds each mapped column in `table`, even if it was renamed, and updates the mapping.
-    /// Returns the ids of the columns of `shape` that were not found or that may have been mixed up
-    /// with each other.
+    /// Finds each mapped column in the target `table`, even if it was renamed, and updates the
+    /// mapping.
+    ///
+    /// Returns the ids of the columns of `shape` that were not found, or that may have been
+    /// confused with one another.
     pub(crate) fn locate(&mut self, engine: Engine, shape: &Shape, table: &Table) -> Vec<String> {
         let old = std::mem::take(&mut self.columns);
         let is_known = |name: &str| old.iter().any(|column| column.name == name);

@@ -1,4 +1,5 @@
-//! Chooses the next step that brings a target table's columns closer to a description.
+//! Chooses the next statement that changes a target table's columns to match the description of its
+//! source table.
 
 use highwater_connector::CONNECTOR_NAME;
 
@@ -19,7 +20,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) shape: &'a Shape,
     pub(crate) identity: &'a Identity,
     pub(crate) table: &'a Table,
-    /// Whether the shape comes from a `ddl` record.
+    /// Whether `shape`, the wanted column layout, comes from a `ddl` (schema change) record.
     pub(crate) is_ddl: bool,
 }
 
@@ -55,8 +56,9 @@ impl Planner<'_> {
             .or_else(|| self.add_key(mapping)))
     }
 
-    /// Returns the statement that drops a column which disappeared from the records earlier, and
-    /// which the source connector has only now confirmed as dropped.
+    /// Returns the step that drops a target column once the source connector has confirmed the
+    /// drop. It applies to a column that disappeared from the change records before that
+    /// confirmation.
     pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
         for source in sources.filter(|source| source.state == ColumnState::Withheld) {
@@ -100,9 +102,11 @@ impl Planner<'_> {
         }
     }
 
-    /// Assigns each new source column to the target column of the same name, unless that holds a
-    /// different source column, and updates each column's state. Returns an `Inspect` step if a
-    /// target column must first be checked for existing values.
+    /// Assigns each new source column to the target column of the same name, and updates each
+    /// column's state.
+    ///
+    /// A target column that holds a different source column is not reassigned. Returns an `Inspect`
+    /// step if a target column must first be checked for existing values.
     pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
         let Identity { dropped, excluded, is_trail, .. } = self.identity;
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
@@ -251,10 +255,11 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns true if a target column must keep its type although the shape asks for a narrower
-    /// one. A column is narrowed only by the `ddl` record that changes it from its present type. An
-    /// older table description that is read again must not narrow it, because no snapshot would
-    /// restore the values. `applied` is the type stored in the mapping.
+    /// Returns true if a target column must keep its type although the source table's description
+    /// has a narrower type. `applied` is the type stored in the mapping.
+    ///
+    /// Only the `ddl` record that changes the column from its present type may narrow it. An older
+    /// description that is read again must not, because no snapshot would restore the values.
     fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
@@ -272,7 +277,9 @@ impl Planner<'_> {
         is_narrower && !is_next_change && !(joins_key && engine == Engine::MySql)
     }
 
-    /// Removes NOT NULL from a column that records lack, or that has left the key.
+    /// Returns the step that removes NOT NULL from a target column, if one needs it. This applies
+    /// to a column that the change records no longer contain, or that is no longer part of the
+    /// source's key.
     fn relax(&self, mapping: &Mapping) -> Option<Step> {
         let key = self.shape.key_ids();
         let blocks = |mapped: &&MappedColumn| {
@@ -316,9 +323,11 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns the next step when `schema.evolution` forbids renames and drops. A renamed column's
-    /// values are copied to a column with the new name, and a column whose name the source has
-    /// reused is set to NULL. If that is not possible, the error stops the task.
+    /// Returns the next step when `schema.evolution` forbids renames and drops.
+    ///
+    /// The values of a renamed column are copied to a column with the new name. A column whose name
+    /// the source has reused is set to NULL. If the needed step is not possible, an error stops the
+    /// task.
     fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()

@@ -1,5 +1,5 @@
-//! Writes the SQL condition that selects one source partition's rows in the copy of its
-//! partitioned table.
+//! Builds the SQL condition that selects one source partition's rows in a target table that holds
+//! all partitions.
 
 use highwater_connector::Limit;
 
@@ -22,8 +22,8 @@ impl Scopes<'_> {
     /// Returns the SQL condition that selects a partition's rows in the table aliased `t`, or
     /// `None` if they cannot be distinguished from the rows of other partitions.
     ///
-    /// The source can report that a partition was dropped after the first rows of the partition
-    /// that has taken its bounds. Those rows are left out.
+    /// The condition excludes the rows of newer partitions with overlapping bounds. Such rows can
+    /// arrive before the source reports that the older partition was dropped.
     pub(crate) fn rows_of(&self, member: &Member) -> Option<String> {
         let mut condition = self.claim(member)?;
         let is_later = |other: &&&Member| other.sequence > member.sequence;
@@ -33,8 +33,8 @@ impl Scopes<'_> {
         Some(condition)
     }
 
-    /// Returns the condition for the rows that earlier partitions have left within the bounds of a
-    /// new one, or `None` if there can be none.
+    /// Returns the SQL condition that selects the rows of older partitions within the bounds of the
+    /// new partition `member`. Returns `None` if there can be no such rows.
     pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
         let rivals = self.rivals(member);
         let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();

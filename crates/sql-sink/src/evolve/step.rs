@@ -6,7 +6,8 @@ use crate::sql::Column;
 use crate::sql::Dialect as _;
 use crate::types::{ColumnType, Engine, SqlType};
 
-/// One statement on a target table. Names are those of the target's columns.
+/// One statement of a schema change on a target table. All column names are the names in the
+/// target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Rename {
@@ -20,7 +21,7 @@ pub(crate) enum Step {
         name: String,
         declared: String,
     },
-    /// Removes NOT NULL.
+    /// Removes the NOT NULL constraint from the target column `name`.
     Relax {
         name: String,
     },

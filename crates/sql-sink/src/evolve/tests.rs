@@ -12,8 +12,8 @@ use crate::settings::Settings;
 use crate::sql::{Column, Marker, Table, declared_type};
 use crate::types::{ColumnType, Engine};
 
-/// A target table. Each column's `detail` stands for its values: the id of the source column that
-/// filled it.
+/// A simulated target table. Instead of real values, each column stores in `detail` the id of the
+/// source column that filled it.
 struct Model {
     settings: Settings,
     table: Table,
@@ -109,7 +109,8 @@ impl Model {
         Shape::described(&self.settings, columns, identity)
     }
 
-    /// Runs the steps to a shape. A step for which `crashes` holds is not recorded in the mapping.
+    /// Runs the planner's steps until the simulated table matches `shape`. If `crashes` returns
+    /// true, the step is applied but not recorded in the mapping, as after a crash.
     fn run(&mut self, shape: &Shape, mut crashes: impl FnMut() -> bool) -> Result<Vec<Step>> {
         let mut steps = Vec::new();
         loop {
@@ -274,7 +275,8 @@ fn a_partition_leaves_the_rows_of_its_successor() {
 proptest! {
     #![proptest_config(highwater_testkit::config(300))]
 
-    /// Each version assigns the names `a` to `d` to old and new columns in any way.
+    /// Checks random sequences of table versions. Each version distributes the names `a` to `d`
+    /// arbitrarily among existing and new columns.
     #[test]
     fn any_change_survives_a_crash_after_any_step(
         engine in prop::sample::select(&ENGINES[..]),

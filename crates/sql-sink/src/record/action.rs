@@ -13,7 +13,7 @@ use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 /// unavailable. The record holds only a placeholder or filler for such a value.
 ///
 /// The header does not say whether the old or the new row lacks a value. It lists the column twice
-/// if both do.
+/// if both rows lack the value.
 pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
     let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
     let is_placeholder = |cell: &Cell| cell.text().is_some_and(|it| it == placeholder || it == hex);

@@ -61,7 +61,8 @@ fn as_text(value: &Value) -> Option<&str> {
     }
 }
 
-/// Returns the `op` of an envelope, or `None` for a flat record.
+/// Returns the `op` field of a change event envelope, or `None` if `value` is a plain row without
+/// an envelope.
 pub(super) fn envelope_op(value: &Value) -> Option<&str> {
     members(member(value, "source")?)?;
     member(value, "before").or_else(|| member(value, "after"))?;
@@ -95,8 +96,10 @@ pub(super) struct ConnectReader {
 
 impl ConnectReader {
     /// Decodes a Connect record into an event. Returns `None` for a record that is not about a
-    /// table. `has_states` is true if placeholders are announced in a header, so that any other
-    /// text is a real value.
+    /// table.
+    ///
+    /// `has_states` is true if a header lists the columns whose values are unavailable. In any
+    /// other column, text that equals the placeholder is then a real value.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
@@ -149,7 +152,8 @@ impl ConnectReader {
         Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
     }
 
-    /// Remembers the source table of a record that another reader has read.
+    /// Stores the source table of a record that was decoded elsewhere, so that a following
+    /// tombstone in the topic can be assigned to that table.
     pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
         if !self.sources.contains_key(topic) {
             self.sources.insert(Arc::clone(topic), source());

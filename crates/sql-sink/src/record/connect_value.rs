@@ -80,7 +80,8 @@ fn is_scalar(schema: &Schema) -> bool {
         || !matches!(schema.kind(), Type::Array(_) | Type::Map(..) | Type::Struct(_))
 }
 
-/// Returns true for Debezium's placeholder in any of its forms.
+/// Returns true if `value` is the placeholder that Debezium writes for an unavailable column value,
+/// in any of its encodings.
 pub(super) fn is_placeholder(value: &Value, placeholder: &str) -> bool {
     let is_byte = |(item, byte): (&Value, u8)| integer(item) == Some(byte.into());
     match value {
@@ -110,7 +111,8 @@ const fn integer(value: &Value) -> Option<i64> {
     })
 }
 
-/// Returns the text of a value that is not null, or `None` if it is out of every type's range.
+/// Converts a non-null Connect value to column text. Returns `None` if the value is outside the
+/// range of every column type.
 pub(super) fn text(schema: Option<&Schema>, value: &Value) -> Option<String> {
     let name = logical(schema);
     if let Some(number) = integer(value) {

@@ -23,12 +23,13 @@ use crate::settings::{Settings, WriteMode};
 #[derive(Default)]
 pub(crate) struct Decoded {
     pub(crate) change: Option<Change>,
-    /// Whether the topic is a trail, which has whole transactions in order.
+    /// Whether the record comes from a trail: a topic that has whole source transactions in order.
     pub(crate) is_trail: bool,
     pub(crate) is_delete: bool,
 }
 
-/// Decodes the records of one task.
+/// A decoder that converts a sink task's records into row changes. It reads both Highwater's own
+/// envelopes and Kafka Connect values.
 #[derive(Default)]
 pub(crate) struct Decoder {
     trail: TrailReader,
@@ -40,7 +41,8 @@ fn header<'a>(record: &'a LogRecord, name: &str) -> Option<&'a [u8]> {
 }
 
 impl Decoder {
-    /// Returns true for a record that needs no converter.
+    /// Returns true if the record is in Highwater's own format, so that the sink can decode its
+    /// bytes without a Kafka Connect converter.
     pub(crate) fn reads_raw(record: &LogRecord) -> bool {
         let is_plain = |key: &[u8]| key_columns(key).is_some_and(|it| it.get().len() == key.len());
         header(record, HW_HEADER).is_some()

@@ -1,4 +1,5 @@
-//! Builds the shapes of a table from its description in a schema topic or a `ddl` record.
+//! Builds a `Shape` (target table, columns and key) from a source table's description in a schema
+//! topic or a `ddl` record.
 
 use std::sync::Arc;
 
@@ -119,9 +120,11 @@ impl Described<'_> {
         Ok(fields)
     }
 
-    /// Returns the shape with which a partition's rows are written to the target table of its
-    /// outermost partitioned table. Returns `None` unless the table is a partition with ids and the
-    /// topic is a trail.
+    /// Returns the column layout for writing a partition's rows to the target table of its
+    /// outermost partitioned table.
+    ///
+    /// Returns `None` if the table is not a partition, if its description has no ids, or if the
+    /// topic is not a trail.
     fn root(&self, description: &TableDescription, fields: &Fields) -> Result<Option<Arc<Shape>>> {
         let parents = &description.identity.parents;
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {

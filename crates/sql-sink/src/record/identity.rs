@@ -1,4 +1,5 @@
-//! The ids of a source table and its columns (rule R9), and its place in a partitioned table.
+//! The ids of a source table and its columns (rule R9), and the table's bounds if it is a
+//! partition.
 
 use std::sync::Arc;
 
@@ -22,9 +23,11 @@ pub(crate) struct Identity {
     pub(crate) table_id: String,
     /// A hash of the source connector's `topic.prefix`.
     pub(crate) scope: String,
-    /// The number that orders the descriptions of this table id.
+    /// The revision number of the table's description. A newer description of the same table id has
+    /// a higher number.
     pub(crate) revision: u32,
-    /// The source's generation. A source can choose other ids in a new generation.
+    /// The generation of the source connector that wrote the record. Table and column ids can
+    /// change in a new generation.
     pub(crate) generation: String,
     /// Whether the topic is a trail, in which `ddl` records precede the rows that they affect.
     pub(crate) is_trail: bool,
@@ -34,28 +37,37 @@ pub(crate) struct Identity {
     /// description can still list them.
     pub(crate) excluded: Vec<String>,
     pub(crate) is_dropped: bool,
-    /// The id of the table that had this table's name, if a `ddl` record says so.
+    /// The id of the source table that previously had this table's name. Set only if a `ddl` record
+    /// reports the replacement.
     pub(crate) replaces: Option<String>,
-    /// The table's shape before the change, in a `ddl` record. If the sink has not seen the table's
-    /// ids yet, it uses the names in this shape to find the existing target table and columns.
+    /// The table's name and columns before the schema change of a `ddl` record.
+    ///
+    /// If the sink has not seen the table's ids yet, it uses these names to find the existing
+    /// target table and columns.
     pub(crate) before: Option<Arc<Shape>>,
-    /// The partitioned tables that a partition has left, which may be none. Set only in the `ddl`
-    /// record of a partition whose rows arrive under the name of its partitioned table.
+    /// The partitioned tables from which this partition was detached or dropped. The list may be
+    /// empty.
+    ///
+    /// Set only in a `ddl` record, and only for a partition whose rows arrive under the name of its
+    /// partitioned table.
     pub(crate) former_parents: Option<Vec<Parent>>,
-    /// Whether this is a `ddl` record that renames a partitioned table containing this partition.
-    /// In a partition's other records, the names of its partitioned tables can be older or newer
-    /// than the record.
+    /// Whether the record is a `ddl` record that renames a partitioned table containing this
+    /// partition.
+    ///
+    /// Other records of a partition are not reliable for that name: they can carry an earlier or a
+    /// later name of the partitioned table.
     pub(crate) renames_parent: bool,
     /// For a partition, a shape with the same columns but with the name and id of the outermost
     /// partitioned table.
     pub(crate) root: Option<Arc<Shape>>,
-    /// The partition that the records come from. Set only in a shape that is stored in another
-    /// identity's `root`.
+    /// The source partition that the records come from. Set only in the identity of a `root` shape,
+    /// which directs a partition's rows to its partitioned table.
     pub(crate) partition: Option<Partition>,
 }
 
 impl Identity {
-    /// Reads a description's identity. Returns `None` if the description has no ids.
+    /// Reads the table and column ids from a source table's description. Returns `None` if the
+    /// description has no ids.
     pub(super) fn of(
         description: &TableDescription,
         server: &str,
@@ -81,12 +93,14 @@ impl Identity {
         Some(Self { table_id: identity.scoped(id.as_ref()?), ..identity })
     }
 
-    /// Makes a table id unique in the sink, which may read one table through two source connectors.
+    /// Appends the hash of the source connector's `topic.prefix` to a table id. This keeps ids
+    /// unique when the sink reads one table through two source connectors.
     pub(crate) fn scoped(&self, id: &str) -> String {
         format!("{id}@{}", self.scope)
     }
 
-    /// Adds the facts that only a `ddl` record has.
+    /// Records the details of a `ddl` record's schema change: detached partitions, a renamed
+    /// partitioned table, a replaced table and excluded columns.
     pub(super) fn add_change(&mut self, change: &SchemaChange) {
         let is_detached =
             |action: &SchemaAction| matches!(action, SchemaAction::PartitionDetached { .. });
@@ -133,8 +147,8 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// Returns true if both have the same bounds in the same partitioned tables, and their rows are
-    /// found in the same way.
+    /// Returns true if this partition and `other` have the same bounds in the same partitioned
+    /// tables, and the same `Membership`.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
         let is_same =
             |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
@@ -144,12 +158,14 @@ impl Partition {
     }
 }
 
-/// The way in which the target tells a partition's rows from those of the others.
+/// The method by which the sink identifies one source partition's rows in a target table that holds
+/// several partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Membership {
     Bounds,
-    /// The sink lists the partition's values of the partition key in a table of its own.
+    /// The sink stores the partition key values of the partition's rows in a bookkeeping table (see
+    /// `ValueList`).
     Listed,
     /// Each row has the partition's id in [`SOURCE_PARTITION`].
     Column,
@@ -174,10 +190,10 @@ pub(crate) enum Bound {
         to: Vec<Limit>,
     },
     List(Vec<Option<String>>),
-    /// The rows that no other partition takes.
+    /// The bound of a default partition, which holds the rows that belong to no other partition.
     Default,
-    /// The target cannot evaluate the bound: a hash, an expression, or an order that depends on a
-    /// collation or on a type of the source's own.
+    /// A partition bound that the target cannot evaluate. Examples are a hash, an expression, and a
+    /// range whose order depends on a collation or a source-specific type.
     Opaque,
 }
 

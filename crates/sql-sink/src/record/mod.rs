@@ -27,7 +27,8 @@ pub(crate) use shape::{DELETED, Shape, ShapeColumn};
 /// One value of a row.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum Cell {
-    /// The record does not have the value, so the target keeps its own.
+    /// The record does not contain the column's value, so the existing value in the target row is
+    /// left unchanged.
     #[default]
     Missing,
     Null,
@@ -63,7 +64,8 @@ pub(crate) enum Action {
     SnapshotEnd,
     /// The source skipped a change, so a running snapshot is incomplete.
     Gap,
-    /// The source table has the change's shape from here on.
+    /// A schema change of the source table. The new columns and key are in the `shape` of the
+    /// enclosing `Change`.
     Alter,
 }
 
@@ -105,7 +107,7 @@ struct Event {
     operation: highwater_cdc::decode::Operation,
     before: Option<Row>,
     after: Option<Row>,
-    /// Whether the topic is a trail, which has whole transactions in order.
+    /// Whether the event comes from a trail: a topic that has whole source transactions in order.
     is_trail: bool,
     /// Whether the source announced that the new row lacks a value; see [`Change::is_partial`].
     is_partial: bool,

@@ -27,7 +27,8 @@ impl fmt::Display for TableName {
     }
 }
 
-/// The names in an envelope's `source`. A flat record has none.
+/// The names that identify a record's source table, read from the `source` field of its envelope. A
+/// record without an envelope has none of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 pub(super) struct SourceNames {
     pub(super) connector: Option<String>,
@@ -40,7 +41,8 @@ pub(super) struct SourceNames {
 }
 
 impl SourceNames {
-    /// Returns the source's name and the table's full name.
+    /// Returns the source connector's name and the source table's qualified name, or `None` if the
+    /// record names no table.
     pub(super) fn identity(&self) -> Option<(String, String)> {
         self.table.as_ref()?;
         let parts = [&self.db, &self.pdb, &self.schema, &self.table].into_iter().flatten();
@@ -48,7 +50,8 @@ impl SourceNames {
         Some((self.name.clone().unwrap_or_default(), table))
     }
 
-    /// Returns these names for another table, given as in a table description.
+    /// Returns a clone in which the table and its schema or database are replaced by those in the
+    /// dotted name `qualified`.
     pub(super) fn with_table(&self, qualified: &str) -> Self {
         let (mut names, mut parts) = (self.clone(), name_parts(qualified));
         names.table = parts.pop();
@@ -75,7 +78,8 @@ fn name_parts(qualified: &str) -> Vec<String> {
     parts
 }
 
-/// `collection.name.format`, split at its dot so that a dot in a substituted name stays text.
+/// The parsed value of `collection.name.format`. It is split into schema and table before
+/// placeholders are replaced, so a dot in a substituted name is not a separator.
 #[derive(Clone, Debug)]
 pub(crate) struct NameFormat(Vec<Vec<Piece>>);
 
@@ -113,7 +117,8 @@ impl NameFormat {
         }
     }
 
-    /// Returns the table of a record, or the placeholder for which the record has no value.
+    /// Returns the name of a record's target table. If the record has no value for a placeholder in
+    /// the format, returns that placeholder as the error.
     pub(super) fn apply(
         &self,
         engine: Engine,

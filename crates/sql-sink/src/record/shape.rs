@@ -49,7 +49,7 @@ pub(crate) struct Shape {
     /// The source connector's `topic.prefix` and the source table's full name, if the records have
     /// them.
     pub(crate) source: Option<(String, String)>,
-    /// The origin of the first record that had this shape.
+    /// The source table and log position of the first record that had this shape.
     pub(crate) provenance: Option<Provenance>,
     /// The record's columns, and then those that the write mode adds.
     pub(crate) columns: Vec<ShapeColumn>,
@@ -67,7 +67,7 @@ pub(crate) struct Shape {
     pub(super) record_key: Vec<usize>,
     /// The record's field name for each column.
     pub(super) fields: Vec<String>,
-    /// The column of each field; `None` for a field that is left out.
+    /// The column index for each field name. `None` for a field that is not written to the target.
     by_field: HashMap<String, Option<usize>>,
 }
 
@@ -154,7 +154,7 @@ impl Shape {
         }))
     }
 
-    /// Returns a changed copy, which has its own [`Self::id`].
+    /// Clones this shape and applies `change` to the clone. The clone gets a new [`Self::id`].
     pub(crate) fn modified(&self, change: impl FnOnce(&mut Self)) -> Arc<Self> {
         let mut copy = Self { id: next_id(), ..self.clone() };
         change(&mut copy);
@@ -170,7 +170,8 @@ impl Shape {
         })
     }
 
-    /// Returns the source partition, if this shape writes it to its partitioned table.
+    /// Returns the source partition whose rows this shape directs to the target table of a
+    /// partitioned table, if there is one.
     pub(crate) fn partition(&self) -> Option<&Partition> {
         self.identity.as_ref()?.partition.as_ref()
     }
@@ -183,8 +184,8 @@ impl Shape {
         self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
     }
 
-    /// Takes [`SOURCE_PARTITION`] out of the key if the other key columns form one of a table's
-    /// unique `keys`.
+    /// Returns this shape without [`SOURCE_PARTITION`] in its key, if the remaining key columns
+    /// form one of the target table's unique `keys`. Otherwise returns the shape unchanged.
     pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
         let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
         let plain = self.key.split_last().map_or(&[][..], |(_, plain)| plain);
@@ -273,8 +274,8 @@ fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<
 
 #[cfg(test)]
 impl Shape {
-    /// Returns table `t`. Each column is `ID NAME TYPE` in PostgreSQL's terms, with `*` before the
-    /// id of a key column.
+    /// Builds a test shape for a table named `t`. Each entry in `columns` is `ID NAME TYPE`, with a
+    /// PostgreSQL type. A `*` before the id marks a key column.
     pub(crate) fn described(settings: &Settings, columns: &str, identity: Identity) -> Arc<Self> {
         let mut fields =
             Fields { is_complete: true, identity: Some(identity), ..Fields::default() };

@@ -1,4 +1,4 @@
-//! No record makes the readers panic.
+//! Tests that the record decoders do not panic on any input.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use super::Decoder;
 use crate::error::code;
 use crate::settings::Settings;
 
-/// Describes one table, with the key `id` and the binary column `a`.
+/// A test context that provides the description of one table, with the key `id` and the binary
+/// column `a`.
 struct Log;
 
 #[async_trait]
@@ -114,7 +115,7 @@ fn envelope() -> impl Strategy<Value = String> {
     })
 }
 
-/// Returns a flat record with a schema.
+/// Returns a strategy that generates records with a Connect schema and without a change envelope.
 fn typed() -> impl Strategy<Value = String> {
     (select(&TYPES[..]), any::<prop::sample::Index>(), value(), value()).prop_map(
         |((kind, names), name, size, item)| {
@@ -153,7 +154,8 @@ fn log_record() -> impl Strategy<Value = LogRecord> {
     )
 }
 
-/// Returns the record as the worker passes it on, or `None` if its converter rejects it.
+/// Converts a log record into the record that the worker would give to the sink. Returns `None` if
+/// the converter rejects it.
 fn converted(original: LogRecord) -> Option<SinkRecord> {
     if Decoder::reads_raw(&original) {
         return Some(SinkRecord::raw(original));

@@ -122,7 +122,8 @@ impl TrailReader {
         Ok(read)
     }
 
-    /// Returns the shape of a table version. A record without rows needs no description.
+    /// Returns the column layout for one version of a source table, from its description in the
+    /// schema topic. A missing description is an error only if the record contains rows.
     async fn shape(
         &mut self,
         context: &dyn SinkContext,
@@ -148,7 +149,8 @@ impl TrailReader {
     }
 }
 
-/// Reads the envelope's `source`, and the other facts that a shape takes from a record.
+/// Collects the record metadata that is needed to build a `Shape`, such as the source table's
+/// names, the log position and the generation.
 fn described<'a>(
     settings: &'a Settings,
     key: &'a ShapeKey,
@@ -178,7 +180,7 @@ fn described<'a>(
     })
 }
 
-/// Stores the members of a JSON object in their columns.
+/// Copies each member of the JSON row `image` into the cell of the matching column in `row`.
 fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
     let invalid = || unreadable("a row image is not a JSON object of valid text");
     for (guess, (field, json)) in Image::parse(image).ok_or_else(invalid)?.0.into_iter().enumerate()

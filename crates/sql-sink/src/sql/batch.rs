@@ -1,9 +1,9 @@
-//! Groups changes into steps, each of which is one kind of statement for several rows.
+//! Groups row changes into steps. A step is one kind of statement applied to several rows.
 //!
 //! A change joins an earlier step only if no change in between can depend on it. Changes to tables
-//! with foreign keys or triggers are never reordered. Changes to any other table can pass those of
-//! other tables, and if the table's rows are independent, also those of other keys. A step never
-//! has the same key twice.
+//! with foreign keys or triggers are never reordered. A change to any other table may be moved
+//! ahead of changes to other tables. If the table's rows are independent, it may also be moved
+//! ahead of changes to other keys. A step never has the same key twice.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -31,14 +31,16 @@ pub(crate) enum Verb {
     DeleteOne,
 }
 
-/// Changes of one table that have the same verb and the same columns.
+/// A group of row changes that can share a statement, because they have the same table, operation
+/// and columns.
 #[derive(Debug)]
 pub(crate) struct Step<'a> {
     pub(crate) binding: &'a Binding,
     pub(crate) verb: Verb,
-    /// The columns that the new rows have.
+    /// The indexes of the columns for which the new rows have values.
     pub(crate) columns: Vec<usize>,
-    /// The old and the new row of each change. Both are the same row if the change has only one.
+    /// The old and the new row of each change. For a change with only one row image, such as an
+    /// insert, both references point to that image.
     pub(crate) rows: Vec<(&'a Row, &'a Row)>,
 }
 
@@ -60,8 +62,10 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the quoted names of the columns that cannot be used to find the old row, because the
-    /// record lacks them. If the matching rows differ in these columns, no row is changed.
+    /// Returns the quoted names of the columns that are not used to find the old row, because the
+    /// record lacks their values.
+    ///
+    /// If several target rows match and differ in these columns, no row is changed.
     pub(super) fn unmatched(&self) -> Vec<&str> {
         let matched = self.matched();
         let lacking = (0..self.binding.shape.columns.len()).filter(|at| !matched.contains(at));
@@ -76,7 +80,8 @@ impl Step<'_> {
         self.columns.iter().copied().filter(is_assigned).collect()
     }
 
-    /// Returns whether a row that this step inserts lacks values.
+    /// Returns true if the step's new rows lack a value for at least one column that the sink
+    /// writes.
     pub(super) fn is_partial(&self) -> bool {
         let written =
             (0..self.binding.shape.columns.len()).filter_map(|at| self.binding.column(at));

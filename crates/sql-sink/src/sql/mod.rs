@@ -33,14 +33,16 @@ pub(crate) enum Count {
     Ignored,
     /// The count is the number of rows that were inserted without some of their values.
     Incomplete,
-    /// Zero means that the row of a table without a key was not found.
+    /// The count is the number of matched rows in a table without a key. Zero means that the row to
+    /// update or delete was not found.
     Found,
     /// The count is the number of rows that were deleted because a key change moves another row to
     /// their key.
     Displaced,
 }
 
-/// A statement, and for PostgreSQL its parameters, which are arrays of text.
+/// An SQL statement with its parameters. Only PostgreSQL statements have parameters, and each
+/// parameter is an array of text.
 #[derive(Clone, Debug)]
 pub(crate) struct Statement<'a> {
     pub(crate) sql: String,
@@ -113,7 +115,8 @@ impl Dialect for Engine {
     }
 }
 
-/// Returns a value that fits a column as a literal of the column's type.
+/// Formats `text` as an SQL literal of the column's type. The value must already have been checked
+/// to fit the column.
 pub(crate) fn typed_literal(engine: Engine, column: &Column, text: &str) -> String {
     match engine {
         Engine::Postgres => format!("{}::{}", literal(text), column.detail),

@@ -1,10 +1,12 @@
-//! Writes a step as MySQL statements with literals. Inserts and deletes have many rows each.
+//! Builds the MySQL statements for a group of row changes, with values as literals. One insert or
+//! delete statement covers many rows.
 
 use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
 use crate::record::Row;
 use crate::types::{Engine, SqlType, is_number};
 
-/// Size in bytes at which a statement takes no more rows. It is far below `max_allowed_packet`.
+/// Statement size in bytes at which the remaining rows go into a new statement. It is far below
+/// `max_allowed_packet`.
 const STATEMENT_BYTES: usize = 256 << 10;
 
 fn value(step: &Step<'_>, row: &Row, at: usize) -> String {

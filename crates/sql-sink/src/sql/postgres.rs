@@ -1,5 +1,5 @@
-//! Writes a step as PostgreSQL statements. Rows travel as one array of text for each column, so a
-//! statement is prepared once for any number of rows.
+//! Builds the PostgreSQL statements for a group of row changes. Each column's values are sent as
+//! one text array, so a statement is prepared once for any number of rows.
 
 use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
 use crate::record::Row;

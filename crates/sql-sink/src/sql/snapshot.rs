@@ -117,7 +117,8 @@ impl SnapshotKeys {
     }
 }
 
-/// Implements [`Dialect::clear`](super::Dialect::clear).
+/// Returns the statements that remove all rows of the tables, or the rows that a table's condition
+/// selects. Implements [`Dialect::clear`](super::Dialect::clear).
 pub(super) fn clear(
     engine: Engine,
     tables: &[&str],

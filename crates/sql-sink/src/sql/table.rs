@@ -19,14 +19,15 @@ use crate::types::{
 
 const KEY_DIGITS: &str = "a key must keep all its fractional digits, so it needs a text column";
 
-/// The beginning of the comment that identifies a table which the sink has created in MySQL.
+/// The prefix of the table comment with which the sink marks the tables that it creates in MySQL.
 pub(crate) const MARKER: &str = "highwater:";
 
 /// A value that identifies a target table. It stays the same when the table is renamed, and differs
 /// for a new table with the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Marker {
-    /// In PostgreSQL, the OID of `highwater_tables`. It shows when a restore has changed all OIDs.
+    /// In PostgreSQL, the OID of the sink's table `highwater_tables`. A different value shows that
+    /// a restore has changed all OIDs, so table OIDs cannot be compared.
     pub(crate) scope: String,
     /// PostgreSQL's OID of the table. In MySQL, the table's comment if the sink wrote it.
     pub(crate) table: String,
@@ -46,9 +47,11 @@ pub(crate) struct Column {
     pub(crate) kind: SqlType,
     /// The type with its sizes. For a domain, its base type.
     pub(crate) declared: String,
-    /// Engine-specific details of the definition. In PostgreSQL: the type without its sizes,
-    /// because a cast to `varchar(5)` truncates. In MySQL: the rest of the definition, which
-    /// `MODIFY COLUMN` must repeat.
+    /// Engine-specific details of the column's definition.
+    ///
+    /// In PostgreSQL, this is the type without its length or precision, because a cast to
+    /// `varchar(5)` truncates. In MySQL, it is the rest of the definition, which `MODIFY COLUMN`
+    /// must repeat.
     pub(crate) detail: String,
     pub(crate) is_nullable: bool,
     pub(crate) is_generated: bool,
@@ -132,8 +135,8 @@ pub(crate) struct Binding {
     limits: Vec<Option<Limit>>,
     /// Whether a unique index covers exactly the key.
     pub(crate) has_unique_key: bool,
-    /// The stored list of partition key values that each write must update, if the rows come from a
-    /// source partition that is tracked by such a list.
+    /// The stored list of the source partition's key values, to which each write adds its values.
+    /// Set only for a partition whose rows are identified by such a list.
     pub(crate) list: Option<ValueList>,
 }
 
@@ -165,7 +168,8 @@ impl Binding {
         Ok(Self { name, rows, shape, table, columns, limits, has_unique_key, list: None })
     }
 
-    /// Rejects a table that would refuse or misplace the updates of these records.
+    /// Checks that the target table can accept updates. Fails if a non-key column is an identity
+    /// column, or if the table's primary key conflicts with the source's key.
     pub(crate) fn check_updates(&self, engine: Engine) -> Result<()> {
         let (key, table) = (&self.shape.key, &self.table.name);
         let is_identity = |at: &usize| self.column(*at).is_some_and(|column| column.is_identity);
@@ -203,7 +207,8 @@ impl Binding {
         }
     }
 
-    /// Returns whether an update may set the key.
+    /// Returns true if an update can change a row's key. That requires every key column to be
+    /// written by the sink, and none to be an identity column.
     pub(crate) fn can_move_rows(&self) -> bool {
         self.shape.key.iter().all(|at| self.column(*at).is_some_and(|column| !column.is_identity))
     }
@@ -411,7 +416,8 @@ pub(crate) fn alterations(
         .then(|| format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
 }
 
-/// Returns a type that holds the column's values and the source's, if the column's type does not.
+/// Returns a wider type for the target `column` that also holds all values of the `source` type.
+/// Returns `None` if the column is wide enough or cannot be widened.
 fn wider(
     engine: Engine,
     column: &Column,

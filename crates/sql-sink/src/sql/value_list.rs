@@ -1,6 +1,8 @@
-//! Lists which partition has each value of a partition key, where the target cannot compute that.
+//! Records which source partition each partition key value belongs to, for partitions whose bounds
+//! the target cannot evaluate.
 //!
-//! The lists share the table of the snapshot keys. Their `connector_id` names the partition.
+//! The lists are stored in `highwater_snapshot_keys`. In their rows, `connector_id` identifies the
+//! partition.
 
 use super::snapshot::{id, row_hash};
 use super::{SNAPSHOT_KEYS, Step};
@@ -30,7 +32,8 @@ impl ValueList {
         })
     }
 
-    /// Returns the condition that the partition has these values, which are SQL expressions.
+    /// Returns an SQL condition that is true if the partition key `values` belong to this
+    /// partition. Each value is an SQL expression.
     pub(crate) fn contains(&self, engine: Engine, values: &[String]) -> String {
         let (list_id, hash) = (self.list_id, row_hash(engine, values));
         format!(

@@ -1,4 +1,5 @@
-//! The sink's own tables: the checkpoint of each partition, and the source of each table.
+//! The sink's bookkeeping tables in the target. They store the checkpoint of each topic partition,
+//! and the source table of each target table.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ pub(crate) fn is_own_table(name: &str) -> bool {
     OWN_TABLES.iter().any(|(own, _)| *own == name)
 }
 
-/// The progress of one partition, as it is stored with the rows.
+/// The sink's progress in one topic partition. It is stored in the target, in the same transaction
+/// as the rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) topic_id: Option<String>,
@@ -151,7 +153,8 @@ impl Target {
         })
     }
 
-    /// Stores checkpoints and commits the open transaction, unless another task has claimed one.
+    /// Stores the checkpoints and commits the open transaction. Fails without committing if another
+    /// task has claimed one of their partitions.
     pub(crate) async fn commit(
         &mut self,
         checkpoints: &[(&TopicPartition, &Checkpoint)],
@@ -185,7 +188,8 @@ impl Target {
         }
     }
 
-    /// Checks that a checkpoint is still as this connection stored it.
+    /// Checks that this connection still owns the partition's checkpoint in the target, and that
+    /// the stored commit count is unchanged.
     pub(crate) async fn confirm(
         &mut self,
         partition: &TopicPartition,
@@ -250,9 +254,10 @@ impl Target {
         self.note_skipped_records().await
     }
 
-    /// Records which source table a target table copies. A second source table is rejected, because
-    /// a truncate or a snapshot of one would delete the other's rows. Another connector may copy
-    /// the same source table.
+    /// Records which source table is written to a target table.
+    ///
+    /// A second source table is rejected, because a truncate or a snapshot of one would delete the
+    /// other's rows. Another connector may write the same source table to the target table.
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,
@@ -298,7 +303,8 @@ impl Target {
         self.insert_once(TABLES, "target_table, source_name, source_table", &values).await.map(drop)
     }
 
-    /// Returns true if this connector has stored that it writes a table.
+    /// Returns true if the target has a bookkeeping row which says that this connector writes
+    /// `table`.
     pub(crate) async fn remembers(&mut self, table: &TableName) -> Result<bool> {
         let [name, connector] = [&table.to_string(), &self.connector].map(|it| literal(it));
         let sql = format!(

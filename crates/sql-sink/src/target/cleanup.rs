@@ -25,11 +25,12 @@ pub(crate) struct Cleanup<'a> {
 /// A foreign key, trigger, rule or partition through which a delete can reach another table.
 struct Link {
     description: String,
-    /// The statement that removes the link.
+    /// The SQL statement that removes this foreign key, trigger, rule or partition.
     removal: String,
-    /// The table that the link changes. Empty for a trigger or a rule.
+    /// The table that a delete changes through this link. Empty for a trigger or a rule.
     reaches: String,
-    /// Whether the row counters miss the link's effect, as for a trigger that runs at commit.
+    /// Whether PostgreSQL's counts of changed rows can miss the changes made through this link, as
+    /// with a trigger that runs at commit.
     is_unmeasured: bool,
     /// Whether `session_replication_role` disables the link.
     can_suspend: bool,
@@ -49,8 +50,8 @@ enum Outcome<'a> {
     RolledBack(&'a Link),
 }
 
-/// SQL common table expressions that list the cleaned tables with their partitions, except for
-/// partitions that are copies of other source tables.
+/// SQL common table expressions that list the tables whose rows are being removed, and their
+/// partitions. Partitions that are the target of another source table are excluded.
 const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
     tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
     copies AS (SELECT id FROM tree JOIN pg_catalog.pg_class c ON c.oid = id
@@ -203,7 +204,8 @@ impl Target {
         Ok(self.query(&sql).await?.into_iter().filter_map(Link::read).collect())
     }
 
-    /// Runs the statements, and rolls them back if they changed anything else.
+    /// Runs the cleanup's statements, and rolls them back if they changed, or may have changed,
+    /// another table.
     async fn measured<'a>(
         &mut self,
         cleanup: &Cleanup<'_>,
@@ -232,7 +234,8 @@ impl Target {
         }
     }
 
-    /// Runs the statements without foreign keys, triggers and rules, which needs a privilege.
+    /// Runs the cleanup's statements with foreign keys, triggers and rules disabled. This requires
+    /// the privilege to set `session_replication_role`.
     async fn suspended(&mut self, cleanup: &Cleanup<'_>, own: &str, link: &Link) -> Result<u64> {
         match self.execute("SET LOCAL session_replication_role = replica").await {
             Err(error) if error.retry == Retry::Never => {

@@ -29,11 +29,13 @@ pub(crate) enum Defect {
 /// The target tables that differ from their source, each with the reason.
 pub(crate) type Defects = BTreeMap<String, Defect>;
 
-/// The progress of a running snapshot, as long as none of its rows has been skipped.
+/// The progress of a table's running snapshot. It is discarded if a record is skipped, because the
+/// snapshot is then incomplete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Snapshot {
-    /// The table is created with the first row.
+    /// The snapshot has begun, but the target table does not exist yet. The first row will create
+    /// it.
     AwaitingTable,
     Running,
 }
@@ -41,8 +43,8 @@ enum Snapshot {
 /// An event that affects whether a target table is known to match its source table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
-    /// The sink has written the table, with settings under which it does not record the table's
-    /// source table.
+    /// The sink has written to the target table. Used only with settings under which the sink does
+    /// not record each target table's source table.
     Written,
     /// The sink wrote the table earlier, but the table no longer exists.
     Missing,
@@ -55,7 +57,8 @@ pub(crate) enum CopyEvent {
     Skipped,
     MissedChange,
     Unfilled,
-    /// The source has dropped every column that lacked values.
+    /// The target table no longer lacks values, because the source has dropped all the columns
+    /// whose values were missing.
     Filled,
 }
 
@@ -127,8 +130,8 @@ impl CopyState {
         self.is_written || self.defect.is_some() || self.snapshot.is_some()
     }
 
-    /// Parses a stored state. An unreadable state counts as a copy that missed a change, never as a
-    /// complete one.
+    /// Parses a stored state from JSON. If the JSON is invalid, the target table is treated as
+    /// having missed a change, never as complete.
     fn parse(json: &str) -> Self {
         serde_json::from_str(json)
             .unwrap_or_else(|_| Self::default().after(CopyEvent::MissedChange))
@@ -146,8 +149,8 @@ fn row_name(table: &str) -> String {
 }
 
 impl Target {
-    /// Reads this connector's stored copy states (whether each table matches its source) that
-    /// satisfy a SQL condition, by table.
+    /// Reads this connector's stored `CopyState`s that satisfy the SQL `condition`, by table name.
+    /// A state records whether a target table matches its source table.
     async fn copy_states(&mut self, condition: &str) -> Result<BTreeMap<String, CopyState>> {
         let sql = format!(
             "SELECT target_table, source_name FROM {TABLES} WHERE connector = {} AND source_table = '' \
@@ -171,7 +174,8 @@ impl Target {
         Ok(states.into_iter().filter_map(|(table, state)| Some((table, state.defect?))).collect())
     }
 
-    /// Updates a table's stored copy state for an event, in the open transaction if there is one.
+    /// Applies `event` to the stored record of whether a target table matches its source table.
+    /// Uses the open transaction if there is one.
     pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
         self.note_named(shape.copy_name(), event).await
     }
@@ -201,8 +205,8 @@ impl Target {
         self.replace_state(&to.to_string(), &empty, &CopyState { source, ..state }).await
     }
 
-    /// Marks the running snapshots of all tables as incomplete, so that their ends clear no
-    /// warning.
+    /// Marks all running snapshots as incomplete. When such a snapshot ends, it does not clear the
+    /// warning that a target table differs from its source.
     pub(super) async fn note_skipped_records(&mut self) -> Result<()> {
         for (table, old) in self.copy_states("source_name NOT LIKE '%\"snapshot\":null%'").await? {
             self.replace_state(&table, &old, &old.clone().after(CopyEvent::Skipped)).await?;

@@ -67,7 +67,8 @@ impl Target {
         self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {others}")).await.map(drop)
     }
 
-    /// Forgets the dropped tables, so that their records are applied again after an offset reset.
+    /// Deletes the stored mappings of dropped source tables, so that the records of those tables
+    /// are applied again after an offset reset.
     pub(super) async fn forget_dropped_tables(&mut self) -> Result<()> {
         let connector = literal(&self.connector);
         let dropped = "target_table LIKE '.%' AND source_name LIKE '%\"is_dropped\":true%'";

@@ -91,8 +91,10 @@ impl Target {
         }
     }
 
-    /// Runs DDL, and returns the table's new description. Another task may run the same DDL
-    /// concurrently, so an error is reported only if `is_done` rejects the table.
+    /// Runs a DDL statement, and returns the table's new definition.
+    ///
+    /// Another task may run the same statement concurrently. An error is therefore ignored if
+    /// `is_done` returns true for the table's definition afterwards.
     pub(crate) async fn define(
         &mut self,
         name: &TableName,
@@ -144,9 +146,10 @@ impl Target {
             .ok_or_else(|| retry(code::INTERRUPTED, format!("table {name} was dropped")))
     }
 
-    /// Fails with a retryable error if a table has gained an inheriting table since it was
-    /// described. With `checks_links`, also fails if a table has gained its first foreign key or
-    /// trigger.
+    /// Fails with a retryable error if another table has begun to inherit from one of these tables
+    /// since their definitions were read.
+    ///
+    /// With `checks_links`, also fails if a table has gained its first foreign key or trigger.
     pub(crate) async fn check_descriptions(
         &mut self,
         bindings: &[&Binding],

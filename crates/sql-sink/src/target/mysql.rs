@@ -203,7 +203,8 @@ fn literals(name: &TableName) -> [String; 2] {
     [name.schema.as_deref().map_or("DATABASE()".to_owned(), literal), literal(&name.table)]
 }
 
-/// Returns a query that yields `result` if a table exists with another comment.
+/// Returns a query that selects the number `result` if the table `name` exists and its table
+/// comment differs from `comment`.
 pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> String {
     let [schema, table] = literals(name);
     format!(
@@ -213,8 +214,10 @@ pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> S
     )
 }
 
-/// Returns the condition that a foreign key refers to a table. MariaDB opens every table that it
-/// searches, so other databases are searched only if the sink writes to others.
+/// Returns an SQL condition that is true if a foreign key refers to the table `name`.
+///
+/// MariaDB opens every table that it searches. Other databases are therefore searched only if the
+/// sink writes to other databases.
 fn refers_to(name: &TableName) -> String {
     let [schema, table] = literals(name);
     let side = if name.schema.is_some() { "unique_constraint_schema" } else { "constraint_schema" };

@@ -23,8 +23,8 @@ const MAX_PREPARED: usize = 1_000;
 /// The most statements that are sent before their answers are read.
 const PIPELINE: usize = 500;
 
-/// Age at which a statement is prepared again, because it would keep its plan while the table
-/// grows.
+/// Age at which a prepared statement is prepared again. Otherwise PostgreSQL would keep an outdated
+/// query plan while the table grows.
 const PREPARED_AGE: Duration = Duration::from_secs(2);
 
 /// Session settings. A lock wait times out after a minute, so that the status can report it.

@@ -17,8 +17,8 @@ use crate::types::Engine;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Likeness {
     OtherServer,
-    /// The server looks like the source, but the table is empty. If a record has a row, its source
-    /// table cannot be this one.
+    /// The target server appears to be the source server, but the table is empty. The table
+    /// therefore cannot be the source of a record that contains a row.
     Empty,
     Source,
 }
@@ -58,8 +58,8 @@ impl Target {
         })
     }
 
-    /// Determines whether an existing table, for which [`Self::is_namesake`] holds, is the source
-    /// table itself.
+    /// Determines whether an existing target table is the source table itself. Call it only if
+    /// [`Self::is_namesake`] returned true for the table.
     pub(crate) async fn likeness(&mut self, source: &Provenance) -> Result<Likeness> {
         let name = self.engine().qualified(&source.table);
         let mut is_used = format!("SELECT 1 WHERE EXISTS (SELECT 1 FROM {name})");
@@ -124,7 +124,8 @@ struct BinaryLog {
     uuid: String,
     /// The path of the binary log files, without their number.
     path: String,
-    /// The number and the size of the last file, if the user may see them.
+    /// The sequence number and size of the newest binary log file. `None` if the user may not see
+    /// them.
     end: Option<(u64, u64)>,
     has_local_reader: bool,
 }

@@ -150,8 +150,11 @@ pub(crate) fn is_number(text: &str) -> bool {
     significant(text).is_some()
 }
 
-/// Returns a number's digits before and after the point without outer zeros, and the power of ten
-/// of the last of those digits. Returns `None` if the text is not a number.
+/// Splits a decimal number into its digits before and after the point, without leading and trailing
+/// zeros.
+///
+/// Also returns the power of ten of the last remaining digit. Returns `None` if the text is not a
+/// number.
 pub(super) fn significant(text: &str) -> Option<([&str; 2], i64)> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (digits, exponent) = match unsigned.split_once(['e', 'E']) {

@@ -8,7 +8,7 @@ use super::{Engine, Unfit};
 /// The fields of an interval, from the largest.
 const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
 
-/// A limit to which the target would round or shorten a value without an error.
+/// A column limit that the target enforces by silently rounding or shortening a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Limit {
     Bytes(usize),
@@ -64,8 +64,8 @@ impl Limit {
     }
 }
 
-/// Returns the smallest field that is not zero in `1 day 02:00:00` or `P1DT2H`. A fraction or an
-/// unknown unit counts as seconds.
+/// Returns the index in [`FIELDS`] of the smallest non-zero field of an interval, such as `1 day
+/// 02:00:00` or `P1DT2H`. A fraction or an unknown unit counts as seconds.
 fn smallest_field(interval: &str) -> usize {
     let interval = interval.to_ascii_lowercase();
     let is_number = |letter: char| letter.is_ascii_digit() || matches!(letter, '.' | ':');

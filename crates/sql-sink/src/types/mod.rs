@@ -49,7 +49,8 @@ pub(crate) enum SqlType {
 }
 
 impl SqlType {
-    /// Returns the narrowest type that holds the values of both, if they are of one family.
+    /// Returns the narrowest type that holds all values of `self` and `other`, or `None` if the two
+    /// types belong to different families.
     pub(crate) fn union(self, other: Self) -> Option<Self> {
         use SqlType as T;
         let longer = |a: Option<u32>, b: Option<u32>| a.zip(b).map(|(a, b)| a.max(b));
@@ -75,7 +76,8 @@ impl SqlType {
         })
     }
 
-    /// Returns the most digits before and after the decimal point.
+    /// Returns the maximum numbers of digits before and after the decimal point, for an integer
+    /// type or a decimal type with a precision.
     fn digits(self) -> Option<(u32, u32)> {
         match self {
             Self::Integer(bits) => Some(((1_u128 << (bits.clamp(2, 64) - 1)).ilog10() + 1, 0)),

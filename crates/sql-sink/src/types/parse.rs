@@ -126,8 +126,8 @@ impl ColumnType {
     }
 }
 
-/// Splits a type declaration into its words, the numbers in its parentheses, and whether the
-/// parentheses hold nothing else.
+/// Splits a type declaration such as `decimal(10,2)`. Returns its words, the numbers in its
+/// parentheses, and whether the parentheses contain only numbers.
 pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
     let (mut words, mut sizes, mut is_plain) = (String::new(), Vec::new(), true);
     let mut rest = declared;

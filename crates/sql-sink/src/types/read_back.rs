@@ -1,14 +1,18 @@
-//! Checks that a value reads back as it was written, where the source's type is of another family
-//! than the column's (rule R11). A target would parse `01` and `1` to one integer.
+//! Checks that the target would return a value unchanged when the source type and the column type
+//! belong to different families (rule R11).
+//!
+//! For example, an integer column would store the texts `01` and `1` as the same value.
 
 use super::fit::significant;
 use super::{SqlType as T, Unfit};
 
 const CHANGED: Unfit = Unfit::Other("it would read back in another form");
 
-/// Rejects text that is not in the form in which a column of type `target` prints its values.
-/// Without `is_described`, text may be a converter's encoding of any type, such as `1.50` for a
-/// decimal, so only a number's leading zeros, sign and spaces count.
+/// Rejects text that a column of type `target` would print differently after storing it.
+///
+/// If `is_described` is false, the source type is unknown, and the text may be a converter's
+/// encoding, such as `1.50` for a decimal. Only numbers with leading zeros, a plus sign or spaces
+/// are then rejected.
 pub(crate) fn reads_back(
     text: &str,
     (source, target): (T, T),
@@ -71,7 +75,7 @@ fn has_pattern(text: &str, pattern: &str) -> bool {
     text.len() == pattern.len() && text.bytes().zip(pattern.bytes()).all(fits)
 }
 
-/// Matches a pattern that fractional seconds may follow.
+/// Returns true if `text` matches a time `pattern`, optionally followed by fractional seconds.
 fn has_clock(text: &str, pattern: &str) -> bool {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "1"));
     has_pattern(whole, pattern)

@@ -31,13 +31,13 @@ pub(super) struct Applier {
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
     /// This cache is cleared after a rollback.
     snapshots: HashMap<i64, bool>,
-    /// The counts of the open transaction.
+    /// The row and gap counts of the open target transaction.
     pub(super) counts: Counts,
     is_committed: bool,
     /// The stored mapping of each source table, by its id.
     pub(super) mappings: BTreeMap<String, Mapping>,
-    /// The id of the last source table whose target table was checked for having been replaced. The
-    /// next check continues after it.
+    /// The id of the source table at which the last search for dropped and recreated target tables
+    /// ended. The next search continues after this id.
     pub(super) last_checked: String,
     /// The statements of the current schema change that PostgreSQL has not committed.
     pub(super) statements: Vec<String>,
@@ -83,9 +83,11 @@ impl Applier {
         }
     }
 
-    /// Binds each change to its table, up to the first one that needs a schema change, and returns
-    /// that change's index. `is_open` is true if a transaction has already begun. An error is stored
-    /// with its entry, so that earlier entries are still applied.
+    /// Finds the target table of each change in `batch`. Stops at the first change that needs a
+    /// schema change, and returns its index.
+    ///
+    /// `is_open` is true if a target transaction has already begun. Otherwise a permanent error is
+    /// stored with its entry, so that earlier entries are still applied.
     pub(super) async fn bind_all(
         &mut self,
         batch: &mut [Entry],
@@ -133,7 +135,8 @@ impl Applier {
         Ok(None)
     }
 
-    /// Converts the values of bound changes to the types of their columns.
+    /// Converts the values of each change to the types of its target columns. Skips changes that
+    /// have no target table.
     pub(super) fn convert(&self, batch: &mut [Entry]) {
         for entry in batch.iter_mut().filter(|entry| entry.problem.is_none()) {
             let Some(change) = &mut entry.change else { continue };
@@ -154,7 +157,7 @@ impl Applier {
         }
     }
 
-    /// Forgets all that depends on the names and columns of the target's tables.
+    /// Clears the cached target table definitions, column mappings and snapshot states.
     pub(super) fn forget_descriptions(&mut self) {
         self.tables.forget();
         self.snapshots.clear();
@@ -223,8 +226,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies entries of one kind. If a record is rejected, the transaction is left as it was
-    /// before the call.
+    /// Applies entries that all have the same `Kind`. If the target rejects a record, the
+    /// transaction is left as it was before the call.
     async fn attempt(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.follows_skip {

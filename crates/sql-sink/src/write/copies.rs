@@ -1,7 +1,8 @@
-//! Finds, renames and drops the copies of source tables.
+//! Finds, renames and drops the target tables of source tables.
 //!
-//! A copy whose name another table takes is set aside, because a later record may rename it, as in
-//! a swap. Only a table that the sink created is ever dropped.
+//! If another table needs a target table's name, the target table is renamed to a placeholder name.
+//! It is kept because a later record may rename it, as when two tables swap names. Only a table
+//! that the sink created is ever dropped.
 
 use std::sync::Arc;
 
@@ -212,9 +213,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns true if the record's table is new and needs the target name of another source table,
-    /// which may still exist under a different name. The other table's target table must then be
-    /// renamed first.
+    /// Returns true if an existing target table must be renamed before the record's new source
+    /// table can use its name.
+    ///
+    /// That target table belongs to another source table, which may still exist under a different
+    /// name.
     pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
         let occupant = self.occupant(&shape.table, &identity.table_id);
         // A new partitioned table first shows in a partition's record, which cannot say what it replaces.
@@ -228,9 +231,11 @@ impl Applier {
             && occupant.is_some_and(is_alive)
     }
 
-    /// Returns true if a partition's record gives its partitioned table a name that still belongs
-    /// to another existing table. This happens because the source reports the rename of a
-    /// partitioned table later than the rows written after the rename.
+    /// Returns true if a partition's record names its partitioned table with a name that still
+    /// belongs to another existing table.
+    ///
+    /// This happens because rows written after the rename of a partitioned table arrive before the
+    /// source reports the rename.
     pub(super) fn gives_root_a_taken_name(
         &self,
         Subject { shape, identity, action, .. }: Subject<'_>,
@@ -242,8 +247,11 @@ impl Applier {
             && self.occupant(&shape.table, &identity.table_id).is_some_and(has_name)
     }
 
-    /// Frees the record's table name by renaming the target table that has it to a placeholder
-    /// name. If that table is not the copy of another source table, it is left alone and returned.
+    /// Frees the target table name that the record needs, by renaming the table that has it to a
+    /// placeholder name.
+    ///
+    /// A table that does not belong to another source table is not renamed, and is returned
+    /// instead.
     async fn vacate(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -293,9 +301,11 @@ impl Applier {
         )
     }
 
-    /// Creates a mapping from the record's source table to the target table name in its shape.
-    /// Returns `None` if another source table is also written to that name. `previous` is the
-    /// source table's mapping under an earlier name, whose target table is left unchanged.
+    /// Creates a mapping from the record's source table to the target table that its shape names.
+    /// Returns `None` if another source table is also written to that target table.
+    ///
+    /// `previous` is the source table's mapping under an earlier name. The target table of that
+    /// mapping is left unchanged.
     pub(super) async fn claim_name(
         &mut self,
         subject: Subject<'_>,
@@ -353,9 +363,10 @@ impl Applier {
         self.store(&mapping).await
     }
 
-    /// Drops a mapping's target table if it holds nothing but the source's data, and otherwise
-    /// empties it. A sink that keeps deleted rows leaves the table unchanged. Returns true if rows
-    /// were removed.
+    /// Drops or empties a mapping's target table. Returns true if rows were removed.
+    ///
+    /// The table is dropped only if it holds nothing but the source's data. A sink that keeps
+    /// deleted rows leaves the table unchanged.
     pub(super) async fn discard_copy(
         &mut self,
         subject: Subject<'_>,

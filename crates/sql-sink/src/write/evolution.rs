@@ -1,8 +1,9 @@
-//! Follows a source table by its ids: finds its copy, and runs the steps that `evolve` plans.
+//! Applies a source table's schema changes: finds its target table by id, and runs the steps that
+//! `evolve` plans.
 //!
 //! Each function here runs twice for a record that changes a table. The first run is a
-//! [`Mode::Probe`], which ends at the first statement. The writer then applies the records before
-//! that one, and the second run makes the changes.
+//! [`Mode::Probe`], which stops before the first statement. The writer then applies all earlier
+//! records, and the second run makes the changes.
 
 use std::sync::Arc;
 
@@ -57,8 +58,9 @@ pub(super) struct Subject<'a> {
 
 impl Subject<'_> {
     /// Returns true for a trail record that signals the beginning or end of a snapshot, or a gap.
+    ///
     /// Such a record never determines the target table's definition, because it can refer to an
-    /// outdated table description, as the empty snapshot of a renamed table does.
+    /// outdated table description. The empty snapshot of a renamed table is an example.
     pub(super) const fn is_mark(&self) -> bool {
         self.identity.is_trail
             && matches!(self.action, Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap)
@@ -66,8 +68,8 @@ impl Subject<'_> {
 }
 
 impl Applier {
-    /// Makes the schema change that a record needs. In PostgreSQL it joins the open transaction, if
-    /// `is_open` says that there is one.
+    /// Applies the schema change that a record needs to the target table. If `is_open` is true, the
+    /// change runs in the open PostgreSQL transaction.
     pub(super) async fn evolve(&mut self, change: &Change, is_open: bool) -> Result<()> {
         // PostgreSQL cannot alter a table whose deferred constraints are pending.
         self.target
@@ -259,9 +261,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Retries a type or key change that the existing values prevented, after discarding the
-    /// column's values or all rows. The source reads the table again after such a change, and until
-    /// then the target table is reported as incomplete.
+    /// Retries a type or key change that failed because of existing values. First discards the
+    /// column's values or all rows.
+    ///
+    /// The source reads the table again after such a change. Until then, the target table is
+    /// reported as incomplete.
     async fn recover(
         &mut self,
         planner: &Planner<'_>,
@@ -324,8 +328,8 @@ impl Applier {
         self.target.execute("RELEASE SAVEPOINT step").await.map(drop)
     }
 
-    /// Returns the error for a rejected statement. Its remedy also has the earlier statements that
-    /// PostgreSQL rolls back.
+    /// Returns the error for a DDL statement that the target rejected. The error's remedy also
+    /// lists the earlier statements of the schema change, because PostgreSQL rolls them back.
     pub(super) fn not_altered(&self, error: ConnectorError, sql: &str) -> ConnectorError {
         let all: Vec<_> = self.statements.iter().map(String::as_str).chain([sql]).collect();
         not_defined(error, &all.join("; "))

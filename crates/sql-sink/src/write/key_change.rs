@@ -1,5 +1,7 @@
-//! On a per-table topic, a key change is a delete, a tombstone and a create. The three become one
-//! update, so that unchanged values survive and foreign keys act as they did in the source.
+//! Merges the delete, tombstone and create that represent a key change on a per-table topic into
+//! one update.
+//!
+//! The update keeps unchanged column values, and makes foreign keys act as they did in the source.
 
 use std::collections::HashSet;
 
@@ -9,9 +11,11 @@ use super::Entry;
 use crate::error::{bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
-/// Merges a key change into one update if its create lacks a column value, which only the old row
-/// can supply. If the delete does not directly precede the create, the old row may be gone or
-/// outdated, so the create is a bad record.
+/// Merges the delete and the create of a key change into one update, if the create lacks a column
+/// value that only the old row has.
+///
+/// The delete must directly precede the create. Otherwise the old row may be gone or outdated, so
+/// the create is marked as a bad record.
 pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };

@@ -88,9 +88,11 @@ impl Applier {
         self.join(subject, root, partition, lacks_rows).await.map(Some)
     }
 
-    /// Returns true if this partition is written to a separate target table, because the sink
-    /// already wrote the table's partitions separately before it began to merge partitions. New
-    /// partitions of such a table also get separate tables.
+    /// Returns true if this source partition is written to a separate target table.
+    ///
+    /// That is the case if the sink already wrote the partitions of the same table separately
+    /// before it began to merge partitions. New partitions of such a table also get separate
+    /// tables.
     async fn keeps_own_table(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -118,7 +120,8 @@ impl Applier {
         Ok(is_split)
     }
 
-    /// Records that the partitions of a table have tables of their own, unless some are merged already.
+    /// Records that each partition of the source table `root` has a separate target table. Does
+    /// nothing if the partitioned table already has a mapping.
     pub(super) async fn record_split(&mut self, root: &Shape) -> Result<()> {
         let Some(id) = root.partition().map(|partition| &partition.root) else { return Ok(()) };
         if self.mapping(id).await?.is_some() {
@@ -129,7 +132,8 @@ impl Applier {
         self.store(&mapping).await
     }
 
-    /// Returns true if the sink has written a table of this name without knowing its ids.
+    /// Returns true if the sink has written to the shape's target table before, but no mapping
+    /// links that table to a source table id.
     async fn is_written_by_name(&mut self, shape: &Shape) -> Result<bool> {
         let is_mapped = self.mappings.values().any(|other| other.table == shape.table);
         Ok(!is_mapped
@@ -285,8 +289,10 @@ impl Applier {
     }
 
     /// Returns the SQL condition for the rows that a truncate or a snapshot affects, or `None` for
-    /// all rows. If a partition's rows cannot be identified, the condition selects none, and the
-    /// target table is reported as differing from its source.
+    /// all rows.
+    ///
+    /// If a partition's rows cannot be identified, the condition selects no row. The target table
+    /// is then reported as differing from its source.
     pub(super) async fn scope(&mut self, binding: &Binding) -> Result<Option<String>> {
         let Some(partition) = binding.shape.partition() else { return Ok(None) };
         let member =

@@ -33,7 +33,8 @@ struct Entry {
     change: Option<Change>,
     /// The change's target table. The writer sets it once the table exists.
     binding: Option<Arc<Binding>>,
-    /// The change's shape under the target's names, if its table is missing.
+    /// The change's table and columns, with their target names. Set only if the target table does
+    /// not exist.
     absent: Option<Arc<Shape>>,
     /// The reason that the record cannot be written.
     problem: Option<Box<ConnectorError>>,
@@ -81,13 +82,16 @@ impl Entry {
         Self { is_boundary: true, ..Self::of(record) }
     }
 
-    /// Returns the change's table and action, if it has an effect.
+    /// Returns the change's target table and action, or `None` if the entry has no change or no
+    /// target table.
     fn action(&self) -> Option<(&Binding, &Action)> {
         Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
     }
 
-    /// Returns true for a delete that no DELETE statement in the source caused: the first half of a
-    /// key change or of an update, or a tombstone that a snapshot wrote for a vanished row.
+    /// Returns true for a delete that no DELETE statement in the source caused.
+    ///
+    /// Such a delete is the first half of a key change or of an update, or a tombstone that a
+    /// snapshot wrote for a vanished row.
     fn is_cleanup(&self) -> bool {
         let is_snapshot_tombstone = || {
             self.record.value.is_none()

@@ -43,8 +43,8 @@ impl PartitionState {
         Ok(self.next_offset.is_some_and(|next| *offset < next))
     }
 
-    /// Checks a jump of the consumer's position, which is harmless only if it skips no unread
-    /// record.
+    /// Checks a jump of the consumer's position from offset `from` to offset `to`. Fails if
+    /// retention deleted unapplied records, or if the checkpoint is beyond the end of the log.
     pub(super) fn check_move(&self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
         match self.next_offset {
             Some(next) if to < from => Err(position_lost(format!(

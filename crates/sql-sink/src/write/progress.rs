@@ -31,7 +31,8 @@ pub(super) struct Progress {
     pub(super) committed: SinkOffsets,
     pub(super) counts: Counts,
     pub(super) transactions: u64,
-    /// The number of batches that were written into a transaction which stayed open.
+    /// The number of batches that were written without a commit, because their target transaction
+    /// stayed open.
     pub(super) batches: u64,
     /// The number of queued entries that the writer has either written, or buffered until their
     /// source transaction is complete.

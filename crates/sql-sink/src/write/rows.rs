@@ -1,4 +1,5 @@
-//! Writes the changes of rows inside a savepoint, so that a rejected record leaves no trace.
+//! Writes row changes inside a savepoint, so that they can be rolled back if the target rejects a
+//! record.
 
 use highwater_connector::Retry;
 
@@ -25,8 +26,8 @@ struct Plan<'a> {
     is_cleanup: bool,
 }
 
-/// Returns true if applying the entry leaves the target without a value or a cascaded update that
-/// the source has.
+/// Returns true if the target will differ from the source after this entry, because a column value
+/// or a cascaded update is missing.
 fn is_incomplete(entry: &Entry) -> bool {
     let (Some(change), Some(binding)) = (&entry.change, &entry.binding) else { return false };
     let Change { shape, action, is_partial } = change;
@@ -123,9 +124,10 @@ impl Applier {
         self.target.execute(RELEASE).await.map(|_| changed)
     }
 
-    /// Checks that the tables have gained no foreign key, trigger or inheriting table, which would
-    /// make the grouped statements unsafe. It runs after the statements, because their locks block
-    /// any later addition.
+    /// Checks that the target tables have gained no foreign key, trigger or inheriting table. Any
+    /// of these would make the grouped statements unsafe.
+    ///
+    /// The check runs after the statements, because their locks block any later addition.
     async fn check_assumptions(&mut self, steps: &[Step<'_>]) -> Result<()> {
         let may_be_reordered = steps.len() > 1 && steps.iter().any(|step| step.rows.len() > 1);
         let checks_links = may_be_reordered && steps.iter().any(Step::may_cascade);

@@ -20,18 +20,21 @@ use crate::types::Engine;
 /// without a schema can have any number of shapes.
 const MAX_BINDINGS: usize = 20_000;
 
-/// The target table definitions and column bindings that one writer has cached.
+/// One writer's cache of target table definitions, and of the mappings from record columns to
+/// target columns.
 #[derive(Default)]
 pub(super) struct Tables {
     described: HashMap<TableName, Arc<Table>>,
-    /// The binding of each record shape, by the shape's id.
+    /// The cached mapping from record columns to target columns, by `Shape::id`.
     bindings: HashMap<u64, Arc<Binding>>,
-    /// Whether a transaction has committed since a table was described.
+    /// Whether a transaction has committed since a target table's definition was cached. Another
+    /// session may then have altered the table.
     pub(super) may_be_outdated: bool,
 }
 
 impl Tables {
-    /// Returns true if this run has found or created the table.
+    /// Returns true if the writer has found or created the target table `name`, and has its
+    /// definition in the cache.
     pub(super) fn has(&self, name: &TableName) -> bool {
         self.described.contains_key(name)
     }
@@ -46,7 +49,7 @@ pub(super) enum Destination {
     Table(Arc<Binding>),
     /// The record has no effect on rows, because the table of this shape is missing or empty.
     Absent(Arc<Shape>),
-    /// The record has no effect at all.
+    /// The record needs no write to any target table, as when its source table has been dropped.
     Nowhere,
     /// The target table needs a schema change before the record can be written.
     Due,
@@ -241,8 +244,10 @@ struct Ddl {
     creates: bool,
 }
 
-/// Describes a table, or returns `None` if it does not exist. If the sink has written the table
-/// before, the drop is recorded before anything creates the table again.
+/// Reads a target table's definition, or returns `None` if the table does not exist.
+///
+/// A missing table that the sink has written before is recorded as dropped, before anything can
+/// create it again.
 async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Option<Table>> {
     let name = &shape.table;
     if let Some(table) = target.describe(name).await? {

@@ -44,12 +44,13 @@ struct Run {
     /// The number of partitions that are inside a source transaction. Nothing commits while this is
     /// above zero.
     open: usize,
-    /// The partition whose last record is the delete of a key change. The commit is delayed so that
-    /// the matching create can be applied with the delete. The flag is set by the first offset
-    /// flush, and the second flush ends the delay.
+    /// The topic partition whose last record is the delete of a key change. The commit is delayed
+    /// so that the matching create can be applied with the delete.
+    ///
+    /// The boolean is set by the first offset flush. The second flush ends the delay.
     held: Option<(TopicPartition, bool)>,
     /// Whether the worker has records that did not fit into the queue. They may include the create
-    /// that `held` waits for, so the delay continues.
+    /// that completes a key change, so the commit remains delayed (see `held`).
     has_backlog: bool,
 }
 

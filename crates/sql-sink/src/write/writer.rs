@@ -176,8 +176,9 @@ impl Writer {
     /// Prepares a batch for writing. If an entry needs a schema change that must wait for earlier
     /// entries, the batch is split, and the later part is returned.
     ///
-    /// A change runs before its source transaction if no earlier record of that transaction concerns
-    /// its table. Otherwise those records are written first, and in MySQL also committed.
+    /// A schema change runs before its source transaction if no earlier record of that transaction
+    /// concerns the same table. Otherwise those records are written first. In MySQL they are also
+    /// committed.
     async fn prepare(&mut self, batch: &mut Vec<Entry>) -> Result<Vec<Entry>> {
         let mut end = batch.len();
         while let Some(at) = self.applier.bind_all(batch, self.is_open).await? {

@@ -23,14 +23,15 @@ use crate::{Cause, Database, Error, Listed, TableReport};
 const STATEMENT_TIME: Duration = Duration::from_millis(500);
 const FIRST_CHUNK_ROWS: u64 = 1_000;
 const MIN_CHUNK_ROWS: u64 = 10;
-/// The number of times that a range is planned again because rows were inserted into it.
+/// The maximum number of times that a key range's bounds are chosen again because rows were
+/// inserted into the range.
 const MAX_REPLANS: u32 = 8;
 
 /// The maximum number of rows that one scan of a table without a key may return.
 const SCAN_ROWS: u64 = 200_000;
 
-/// The limit on the total number of columns of all suspects (keys whose rows differ so far). At
-/// this limit the scan pauses for a recheck.
+/// The memory limit for rows that differ and await a recheck, counted in column values. At this
+/// limit the scan pauses and rechecks those rows.
 const MAX_SUSPECT_CELLS: usize = 1_000_000;
 /// Fixed memory overhead of a key that awaits a recheck, expressed as a number of columns.
 const SUSPECT_OVERHEAD: usize = 16;
@@ -70,8 +71,8 @@ impl Default for Options {
     }
 }
 
-/// Compares tables of the first database with their copies in the second. `progress` receives a
-/// sentence now and then.
+/// Compares tables of the first database with their target tables in the second. `progress` is
+/// called occasionally with a status message.
 ///
 /// # Errors
 /// If a connection breaks. The failure of a statement is part of its table's report.
@@ -104,8 +105,8 @@ pub async fn compare(
 struct Open {
     pair: Rc<Pair>,
     suspects: HashMap<Key, Suspect>,
-    /// The keys that already have a verdict. Ranges can overlap on one side, so a scan can find a
-    /// key again.
+    /// The keys whose differences have already been reported. Key ranges can overlap in one of the
+    /// databases, so a scan can find a key again.
     reported: HashSet<Key>,
 }
 
@@ -114,7 +115,7 @@ struct Comparison<'a> {
     options: &'a Options,
     progress: &'a mut dyn FnMut(&str),
     began: Instant,
-    /// The table of each report.
+    /// The source table for each entry of `reports`, at the same index.
     subjects: Vec<Subject>,
     reports: Vec<TableReport>,
     /// The tables that are being scanned or have differing keys left to recheck, by their index in
@@ -134,8 +135,10 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Matches a table with its copy, or returns `None` if the target lacks the table. Waits for a
-    /// missing table or column until the recheck window has passed, because replication may still
+    /// Matches the columns of a source table and its target table, or returns `None` if the target
+    /// lacks the table.
+    ///
+    /// Waits up to `Options::recheck` for a missing table or column, because replication may still
     /// create it.
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);

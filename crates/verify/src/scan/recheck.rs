@@ -1,4 +1,5 @@
-//! Reads the keys that differ again, until they are equal or their difference has lasted.
+//! Rereads the rows that differ, until they become equal or have differed for long enough to be
+//! reported.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +13,8 @@ use crate::{Difference, DifferenceKind, Error};
 
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// Maximum duration of a recheck, as a multiple of the recheck window. It applies even if the
-/// target is still catching up.
+/// Maximum duration of a recheck, as a multiple of `Options::recheck`. The limit applies even if
+/// the target is still catching up.
 const MAX_WINDOWS: u32 = 10;
 
 impl Comparison<'_> {
@@ -49,8 +50,8 @@ impl Comparison<'_> {
         self.open.values().flat_map(|table| table.suspects.values())
     }
 
-    /// Rechecks the differing keys until none has become equal for a whole recheck window, and
-    /// reports the rest.
+    /// Rereads the differing rows until none has become equal for the duration `Options::recheck`.
+    /// Then reports the rows that still differ.
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
         let (window, began) = (self.options.recheck, Instant::now());
         let (mut caught_up, mut pause) = (began, MIN_PAUSE);
@@ -77,8 +78,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Gives every remaining differing key its verdict. If `is_catching_up` is true, all are
-    /// unsettled, because any difference may be replication lag.
+    /// Adds every key that still differs to its table's report. If `is_catching_up` is true, all
+    /// are reported as `Unsettled`, because any difference may be replication lag.
     fn conclude(&mut self, now: Instant, is_catching_up: bool) {
         for (at, Open { pair, suspects, reported }) in &mut self.open {
             let (side, report) = (&pair.sides[0], &mut self.reports[*at]);
