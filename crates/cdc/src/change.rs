@@ -1,4 +1,4 @@
-//! The change that every database source produces.
+//! The [`Change`] type, in which every database source reports a row change, DDL or snapshot event.
 
 use crate::schema::{SchemaChange, TableSchema};
 
@@ -19,7 +19,8 @@ pub enum Cell<'a> {
     Bytes(&'a [u8]),
 }
 
-/// Reusable space for a value that a source must rewrite before it can lend it out.
+/// A reusable buffer for a column value that a source must convert before it returns it as a
+/// [`Cell`].
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "one buffer for each kind of cell")]
 pub struct Scratch {
@@ -30,7 +31,8 @@ pub struct Scratch {
 /// A value cannot be represented under the connector's value modes.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ValueError {
-    /// The column and the start of its value.
+    /// A value cannot be converted. The fields are the column's name and the first 64 characters of
+    /// the value.
     #[error("the value {value} of column {0:?} cannot be represented in the configured modes", value = highwater_connector::text::row_data(format_args!("{:?}", .1)))]
     Unrepresentable(String, String),
     /// The field whose value does not fit its Connect schema, such as a NULL in a required field.
@@ -61,8 +63,8 @@ pub trait Row: Copy {
         self.cell(index, scratch)
     }
 
-    /// Returns true if this after image is known to repeat the before image's value, which lets
-    /// the encoder copy the text that it has already written.
+    /// Returns true if this after image is known to have the same value in a column as the before
+    /// image. The encoder then copies the text that it wrote for the before image.
     fn repeats_before(&self, _index: usize) -> bool {
         false
     }
@@ -89,7 +91,7 @@ pub enum Op<'a, R> {
         before: Option<R>,
         /// The new row.
         after: R,
-        /// Whether the row has a different key now. Only per-table topics need to know.
+        /// Whether the update changed the row's key. Only per-table topics use this flag.
         key_changed: bool,
     },
     /// A row was deleted.
@@ -102,12 +104,14 @@ pub enum Op<'a, R> {
         statement: &'a str,
         /// Whether the source derived the statement by comparing two definitions.
         is_inferred: bool,
-        /// The structured form. `None` if the statement leaves the table's description as it is.
+        /// The schema change as structured data. `None` if the statement does not alter the table's
+        /// description.
         change: Option<&'a SchemaChange>,
     },
-    /// The table's snapshot at this point begins; consumers empty their copy (rule R2).
+    /// A snapshot of the table begins at this source position. Consumers discard the rows that they
+    /// have of the table (rule R2).
     SnapshotBegin(&'a str),
-    /// The table's snapshot at this point is complete.
+    /// The snapshot of the table, taken at this source position, is complete.
     SnapshotEnd(&'a str),
     /// A row was skipped because it cannot be delivered (rule R5).
     Gap {
@@ -150,11 +154,11 @@ impl<R: Copy> Op<'_, R> {
 pub enum SnapshotMark {
     /// The first row of a snapshot.
     First,
-    /// The first row of a later table.
+    /// The first row of a table other than the snapshot's first table.
     FirstOfTable,
-    /// The last row of a table that is not the last.
+    /// The last row of a table other than the snapshot's last table.
     LastOfTable,
-    /// Any other row.
+    /// A snapshot row that is not marked as the first or last row of a table or snapshot.
     True,
     /// The last row of a snapshot.
     Last,
@@ -182,11 +186,11 @@ pub struct Origin<'a> {
     pub snapshot: Option<SnapshotMark>,
     /// Debezium's `source.sequence`.
     pub sequence: Option<(u64, u64)>,
-    /// The change's number among its table's changes in the transaction, from 1. With it the
-    /// envelope has a `transaction` block.
+    /// The number of this change among the transaction's changes to the same table, from 1. If it
+    /// is set, the envelope has a `transaction` block.
     pub table_order: Option<u64>,
-    /// The `id` and `total_order` of the `transaction` block, if they are not the `xid` and the
-    /// index plus one.
+    /// Overrides the `id` and `total_order` of the envelope's `transaction` block. The defaults are
+    /// `xid` and `index + 1`.
     pub block: Option<(&'a str, u64)>,
 }
 
@@ -215,7 +219,8 @@ pub trait SourceFields: Copy {
     fn write(&self, out: &mut impl FieldWriter);
 }
 
-/// Receives [`SourceFields`]. `None` is null.
+/// A writer for the database-specific fields of the envelope's `source`. A value of `None` is
+/// written as null.
 pub trait FieldWriter {
     /// Adds a string field.
     fn text(&mut self, name: &'static str, value: Option<&str>);

@@ -33,7 +33,8 @@ impl Patterns {
         self.0.iter().any(|(_, regex)| regex.is_match(name))
     }
 
-    /// Returns true if a pattern matches the qualified `name` and spells out its last part, `table`.
+    /// Returns true if a pattern matches the qualified `name` and contains the table name `table`
+    /// literally, rather than matching it by a wildcard.
     pub fn spells_out(&self, name: &str, table: &str) -> bool {
         let table = table.replace('\\', "").to_lowercase();
         self.0.iter().filter(|(_, regex)| regex.is_match(name)).any(|(pattern, _)| {

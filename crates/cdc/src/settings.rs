@@ -10,7 +10,7 @@ use crate::debezium::Options;
 /// The worker's key for the largest record. Sources read it too, to name the row that is too large.
 pub const RECORD_LIMIT: &str = "producer.override.max.request.size";
 
-/// Returns the remedy that makes room for a row of `size` bytes.
+/// Returns advice on raising the record size limit so that a row of `size` bytes fits into `topic`.
 pub fn raise_record_limit(topic: &str, size: usize) -> String {
     // The size excludes headers and the batch, and may have been measured before encoding.
     let limit = size + size / 8 + 4_096;
@@ -21,7 +21,8 @@ pub fn raise_record_limit(topic: &str, size: usize) -> String {
     )
 }
 
-/// The time for which a snapshot request waits for a stopped connector.
+/// The retention of the signal topics, which limits how long a snapshot request waits for a stopped
+/// connector.
 const SIGNAL_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 86_400);
 
 /// The response when a table's contents change without row events (rule R7).

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-/// The configuration key of the list.
+/// The configuration key that lists the undeliverable rows that a source may skip.
 pub const SKIP_ROWS: &str = "errors.skip.rows";
 
 /// The definition of [`SKIP_ROWS`].
@@ -26,7 +26,8 @@ pub const KEY: ConfigKey = ConfigKey::new(
 
 const MAX_ROWS: usize = 1_000;
 
-/// The size limit of a reason, which keeps a gap record below the smallest record limit.
+/// The maximum size of an operator's reason for skipping a row. It keeps the gap record below the
+/// smallest record size limit.
 const MAX_REASON_BYTES: usize = 200;
 
 const ID_BYTES: usize = 8;
@@ -47,9 +48,11 @@ impl fmt::Write for Digester {
 }
 
 impl RowId {
-    /// Identifies a change by its `place` (position and event index), its table and its key. A
-    /// snapshot row has no `place`, because it gets a new position at each attempt. Its values are
-    /// hashed instead, because a record key need not be unique.
+    /// Computes a row's ID from its table, its key and `place`, which is the change's source
+    /// position and event index.
+    ///
+    /// A snapshot row has no `place`, because its position differs at each attempt. Its `values`
+    /// are hashed instead, because a record key need not be unique.
     pub fn new<V: fmt::Debug>(
         place: Option<(&str, u64)>,
         (table, key): (&str, Option<&[u8]>),
@@ -76,8 +79,8 @@ impl RowId {
         Self::new(place, (&format!("{topic} {database} {schema} {table}"), key), values)
     }
 
-    /// Returns the remedy that skips this row. The ID counts as row data, because it lets a reader
-    /// confirm a guess of the key.
+    /// Returns advice with the command that skips this row. The ID is marked as row data, because a
+    /// reader could use it to confirm a guess of the row's key.
     pub fn remedy(&self, code: &str) -> String {
         format!(
             "to skip only this row: highwater connector skip {CONNECTOR_NAME} --row {} --reason {}",
@@ -139,16 +142,18 @@ impl SkipList {
         self.0.is_empty()
     }
 
-    /// Returns the text that a listed row's gap record and dead letter add to the cause.
+    /// Returns the operator's reason for skipping `row`, as a suffix for the error text in the gap
+    /// record and dead letter. Returns `None` if the row is not listed.
     pub fn note(&self, row: &RowId) -> Option<String> {
         let entry = self.0.iter().find(|entry| entry.row == *row)?;
         Some(format!("; the operator's reason: {}", entry.reason))
     }
 
-    /// Adds a row, and drops the oldest one if the list is full. Returns false if it was listed.
+    /// Adds a row to the skip list, and drops the oldest entry if the list is full. Returns false
+    /// if the row was already listed.
     ///
     /// # Errors
-    /// The rule that the ID or the reason breaks.
+    /// A message if the ID or the reason is invalid.
     pub fn add(&mut self, row: &str, reason: &str) -> Result<bool, String> {
         let entry = Entry { row: RowId(row.to_owned()), reason: reason.to_owned() };
         entry.check()?;

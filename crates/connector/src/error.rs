@@ -46,7 +46,8 @@ pub struct ConnectorError {
     pub kind: ErrorKind,
     /// Whether the worker retries the task.
     pub retry: Retry,
-    /// The cause and its subject. Keys and values are marked with [`row_data`](crate::text::row_data).
+    /// A description of what failed. Row keys and values in it are marked with
+    /// [`row_data`](crate::text::row_data).
     pub what: String,
     /// The data and state that remain safe despite the error.
     pub kept: String,

@@ -19,7 +19,8 @@ pub enum Severity {
     Error,
 }
 
-/// One finding. It has the parts of an error (rule U3), with a reason instead of what is safe.
+/// One result of a `highwater doctor` check, with the problem, the reason that it matters and a
+/// remedy (rule U3).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     /// Stable code, with a page in the documentation.

@@ -18,7 +18,7 @@ pub struct Hold {
     pub by_hand: String,
     /// Whether the source or the unread data is at risk.
     pub pressing: bool,
-    /// The figures in `says`, as named values.
+    /// The numbers that the `says` sentence mentions, as named values.
     pub facts: Vec<Fact>,
 }
 

@@ -40,9 +40,10 @@ pub struct Hw {
     pub xid: Option<String>,
     /// Number of events in the transaction. Set only on its last record.
     pub count: Option<u64>,
-    /// A commit time in microseconds since the Unix epoch: nothing committed before it is repeated
-    /// after this record. Set only by an unordered source that rereads an overlapping time range
-    /// (rule P5).
+    /// The earliest commit time that the source may still deliver again, in microseconds since the
+    /// Unix epoch.
+    ///
+    /// Only an unordered source that rereads an overlapping time range sets it (rule P5).
     pub repeats_from_us: Option<i64>,
 }
 

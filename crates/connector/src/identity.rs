@@ -47,8 +47,11 @@ pub struct Parent {
     /// The partitioned table's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The bounds of the parent's direct child that contains this table. `None` if they are
-    /// unknown, or if the partition key is an expression or a hidden column.
+    /// The partition bounds of this parent's direct child that is, or contains, the described
+    /// table.
+    ///
+    /// `None` if the bounds are unknown, or if the partition key is an expression or a hidden
+    /// column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bounds: Option<Bounds>,
 }
@@ -106,11 +109,11 @@ impl Bounds {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
-    /// Below every value.
+    /// An unbounded limit that is lower than every value.
     Min,
-    /// This value.
+    /// A limit at this column value, given as the source's text.
     Value(String),
-    /// Above every value.
+    /// An unbounded limit that is higher than every value.
     Max,
 }
 
@@ -126,7 +129,8 @@ pub struct HiddenColumn {
     pub id: Option<String>,
     /// The column's name.
     pub name: String,
-    /// The index among all the table's columns. `None` if the column vanished without a proved drop.
+    /// The column's index among all the table's columns. `None` if the column is missing from the
+    /// table but is not known to be dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<usize>,
     /// Whether records leave the column out. Otherwise they show it masked or truncated.
@@ -152,7 +156,7 @@ pub struct HiddenColumn {
 pub struct QualifiedColumn {
     /// The table, such as `public.orders`.
     pub table: String,
-    /// The column.
+    /// The column's name.
     pub column: String,
 }
 

@@ -136,8 +136,8 @@ impl Json {
         self.text.extend_from_slice(rest);
     }
 
-    /// Escapes as Jackson's `UTF8JsonGenerator` does: short escapes, upper-case hex digits, and
-    /// surrogate pairs above U+FFFF.
+    /// Escapes `text` as Jackson's `UTF8JsonGenerator` does: with short escapes, upper-case hex
+    /// digits, and surrogate pairs above U+FFFF.
     fn escaped_as_jackson(&mut self, text: &str) {
         let plain = |c: char| c >= ' ' && c != '"' && c != '\\' && c.len_utf16() == 1;
         if text.chars().all(plain) {

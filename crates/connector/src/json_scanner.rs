@@ -44,7 +44,8 @@ impl<'a> JsonScanner<'a> {
         self.take(length).map(|_| value)
     }
 
-    /// Reads `prefix` and the value after it, or neither.
+    /// Reads `prefix` and then a value. If either does not match, consumes nothing and returns
+    /// `None`.
     #[inline(always)]
     pub fn after<T>(
         &mut self,

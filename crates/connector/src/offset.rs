@@ -37,8 +37,8 @@ impl SourceOffset {
         value.as_i64().or_else(|| value.as_str()?.parse().ok())
     }
 
-    /// Describes the first field that is in neither `known` nor `stored`. An edit that sets such a
-    /// field would appear to succeed and have no effect.
+    /// Returns an error message for the first offset field that is in neither `known` nor the
+    /// `stored` offset. Setting such a field would otherwise appear to succeed and have no effect.
     pub fn stray_field(&self, known: &[&str], stored: Option<&Self>) -> Option<String> {
         let is_stored = |field: &str| stored.is_some_and(|stored| stored.0.contains_key(field));
         let is_stray = |field: &str| !known.contains(&field) && !is_stored(field);

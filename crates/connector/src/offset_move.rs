@@ -17,9 +17,9 @@ pub fn start_over_remedy(goal: &str) -> String {
 /// The target to which an operator moves a connector's stored offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MoveTarget {
-    /// No stored offset.
+    /// Remove the stored offset.
     Delete,
-    /// The state that makes the connector start over like a new one. For most sources that is no
+    /// Make the connector start over like a new one. Most sources do this by removing the stored
     /// offset.
     Snapshot,
     /// A position in the source's own notation, such as an LSN.
@@ -45,7 +45,8 @@ pub enum RecordCount {
     Exact(u64),
     /// A lower bound, and a sentence that says why there may be more.
     AtLeast(u64, String),
-    /// A sentence that says what is affected, and why it cannot be counted.
+    /// The number is unknown. The text explains which records are affected and why they cannot be
+    /// counted.
     Unknown(String),
 }
 
@@ -82,9 +83,10 @@ pub type RedeliveryFilter = Box<dyn Fn(DeliveredRecord<'_>) -> Redelivery + Send
 
 /// The method of counting the records that an offset move delivers again.
 pub enum RedeliveryCount {
-    /// The source has counted them.
+    /// The source has already counted the records that will be delivered again.
     Counted(RecordCount),
-    /// The worker counts them in the log.
+    /// The worker counts the records that will be delivered again, by applying this filter to the
+    /// records in the log.
     InLog(RedeliveryFilter),
 }
 

@@ -36,7 +36,8 @@ pub struct OperatorAction {
 /// The plan for an [`OperatorAction`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
-    /// The writes. The worker waits for each acknowledgement before the next write.
+    /// The records and offsets to write, in order. The worker waits for each acknowledgement before
+    /// the next write.
     pub writes: Vec<ActionWrite>,
     /// The response to the operator, as a JSON object.
     pub answer: Value,

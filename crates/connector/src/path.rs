@@ -21,7 +21,7 @@ pub enum RecordPath {
     Direct,
     /// Converters encode the keys and values. The source still chooses the topics.
     Converted,
-    /// Transforms come first, so the source knows neither the topics nor the keys.
+    /// Transforms run before the converters, so the source cannot know the final topics or keys.
     Transformed,
 }
 

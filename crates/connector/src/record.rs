@@ -14,7 +14,7 @@ pub const NEW_KEY_HEADER: &str = "__debezium.newkey";
 /// The header that carries the old key on the create record of a key change.
 pub const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
-/// The other key of a row whose key changed, on per-table topics (rule R3).
+/// The new or old key that accompanies a key change on a per-table topic (rule R3).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OtherKey {
     /// The row's new key.

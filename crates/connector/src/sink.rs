@@ -90,7 +90,8 @@ pub enum SinkFailure {
 pub struct SinkProgress {
     /// The target has confirmed all records before these offsets.
     pub confirmed: SinkOffsets,
-    /// The number of unconfirmed records, if the target may have confirmed some after those offsets.
+    /// The number of records that the target has not confirmed. It is set if the target may have
+    /// confirmed records beyond the `confirmed` offsets.
     pub unconfirmed: Option<usize>,
     /// A counter of work that the target has done without confirming a record, such as the batches
     /// of an open transaction. The target is not stalled while this number changes.
@@ -304,8 +305,8 @@ pub trait SinkTask: Send {
         None
     }
 
-    /// Passes on whether the connector is paused, before every poll, so that background writing can
-    /// pause too. The default does nothing.
+    /// Tells the sink whether the connector is paused, so that it can pause its background writes.
+    /// The worker calls this before every poll. The default does nothing.
     fn set_paused(&mut self, _paused: bool) {}
 
     /// Finishes or stops background writes for these partitions within seconds, so that the final
@@ -324,7 +325,8 @@ pub trait SinkTask: Send {
     /// progress (rule U4). Must not block.
     fn activity(&self) -> String;
 
-    /// Returns the figures of [`Self::activity`] as named values. The default has none.
+    /// Returns the numbers in the [`Self::activity`] sentence as named values. The default is
+    /// empty.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }

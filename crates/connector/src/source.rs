@@ -244,8 +244,8 @@ pub enum RecordForm {
     /// Connect values ([`ValueRecord`](crate::ValueRecord)), which the worker transforms and
     /// converts.
     Values,
-    /// [`SourceRecord`](crate::SourceRecord)s that hold bytes or Connect values, as the
-    /// [`RecordPath`](crate::RecordPath) of the configuration says.
+    /// [`SourceRecord`](crate::SourceRecord)s that contain either bytes or Connect values. The
+    /// configuration's [`RecordPath`](crate::RecordPath) selects which.
     Either,
 }
 
@@ -346,8 +346,8 @@ pub trait SourceConnector: Send + Sync {
         change: &OffsetChange,
     ) -> Result<OffsetDecision, ConnectorError>;
 
-    /// Checks a change whose request neither allows nor forbids skipping, as Kafka Connect's own
-    /// requests do. The default forbids it.
+    /// Checks an offset change whose request does not specify whether changes may be skipped, as in
+    /// Kafka Connect's API. The default forbids skipping.
     ///
     /// # Errors
     /// As [`Self::check_offset_change`].
@@ -409,8 +409,10 @@ pub trait SourceConnector: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns whether [`Self::examine`] continues after the first fault. If not (the default), the
-    /// worker does not call it for a failed connector, whose status already shows that fault.
+    /// Returns true if [`Self::examine`] continues after the first problem that it finds.
+    ///
+    /// The default is false. The worker then does not examine a failed connector, because its
+    /// status already shows the first problem.
     fn finds_every_fault(&self) -> bool {
         false
     }
@@ -569,7 +571,8 @@ pub trait SourceTask: Send {
     /// may block.
     fn activity(&self) -> String;
 
-    /// Returns the figures of [`Self::activity`] as named values. The default has none.
+    /// Returns the numbers in the [`Self::activity`] sentence as named values. The default is
+    /// empty.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }
@@ -580,8 +583,10 @@ pub trait SourceTask: Send {
         Vec::new()
     }
 
-    /// Begins a barrier, and returns false if the source has none, as the default does. It must not
-    /// block. The worker requests no other barrier until this one has been passed.
+    /// Starts a barrier: a request to deliver every change that the source has committed so far.
+    /// Returns false if barriers are unsupported, which is the default.
+    ///
+    /// This method must not block. The worker requests no other barrier until this one is complete.
     fn request_barrier(&mut self) -> bool {
         false
     }

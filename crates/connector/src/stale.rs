@@ -1,4 +1,4 @@
-//! Tables whose consumers have a wrong copy.
+//! Stale tables, whose rows at consumers may differ from the rows in the source database.
 
 /// A table of which consumers have wrong rows until an operator requests a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]

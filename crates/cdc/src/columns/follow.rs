@@ -176,9 +176,10 @@ impl ColumnRules {
     }
 }
 
-/// Returns the other tables whose values `table` may now hold. They are the previous table of that
-/// name, the tables in `table.related`, and the most recently described member of its partition
-/// tree.
+/// Returns the descriptions of other tables whose values `table` may now contain.
+///
+/// The candidates are the previous table with the same name, the tables in `table.related`, and the
+/// most recently described table in the same partition tree.
 fn predecessors(
     history: &SchemaHistory,
     table: &SourceTable<'_>,

@@ -69,7 +69,8 @@ impl ColumnRules {
         !self.keys.is_empty()
     }
 
-    /// Returns true if a column is excluded, masked, truncated or made a key by name.
+    /// Returns true if the configuration has a column exclusion, mask or truncation, or sets
+    /// `message.key.columns`.
     pub const fn names_columns(&self) -> bool {
         !self.masks.is_empty() || !self.filter.exclude.is_empty() || self.has_keys()
     }

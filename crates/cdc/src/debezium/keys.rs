@@ -4,11 +4,14 @@
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys};
 
-/// A key of which only some values are supported: its name, those values, and the reason with the
-/// alternative. An empty value is always accepted.
+/// A configuration key that supports only some values, as a tuple of name, supported values and
+/// explanation.
+///
+/// The explanation gives the reason and an alternative. An empty value is always accepted.
 pub type Restricted = (&'static str, &'static [&'static str], &'static str);
 
-/// Keys that are accepted without effect, and the reason. It starts with `Ignored: `.
+/// Configuration keys that are accepted but have no effect, and the reason. The reason starts with
+/// `Ignored: `.
 pub type Ignored = (&'static [&'static str], &'static str);
 
 /// The defaults of every source under `debezium.defaults=true`.
@@ -25,7 +28,7 @@ const JAVA: &str =
 const CUSTOM_SNAPSHOT: &str =
     "Custom and configuration-based snapshots do not exist. Use snapshot.mode.";
 
-/// The restricted keys of every source.
+/// The Debezium configuration keys for which every source supports only some values.
 pub const RESTRICTED: &[Restricted] = &[
     ("converters", &[], JAVA),
     (
@@ -112,7 +115,7 @@ pub const RESTRICTED: &[Restricted] = &[
     ("column.blacklist", &[], "This is Debezium 1's name. Use column.exclude.list."),
 ];
 
-/// The ignored keys of every source.
+/// The Debezium configuration keys that every source accepts and ignores.
 pub const IGNORED: &[Ignored] = &[
     (
         &[
@@ -188,7 +191,8 @@ pub const IGNORED: &[Ignored] = &[
     ),
 ];
 
-/// Returns the definitions of restricted and ignored keys.
+/// Returns definitions for the Debezium configuration keys that are only partly supported
+/// (`restricted`) or have no effect (`ignored`).
 pub fn unimplemented(restricted: &[Restricted], ignored: &[Ignored]) -> Vec<ConfigKey> {
     let key = |name: &'static str, text| {
         // The settings of a Kafka client may hold a login.

@@ -23,7 +23,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Options {
     /// Whether `debezium.defaults` is on.
     pub has_defaults: bool,
-    /// The encoding path that records take to the log.
+    /// Whether records are encoded directly as JSON, or pass through converters or transforms.
     pub path: RecordPath,
     /// Whether changes have the `__debezium.context` headers.
     pub has_context_headers: bool,
@@ -31,7 +31,7 @@ pub struct Options {
     pub columns: ColumnRules,
     /// The rows that snapshots read.
     pub snapshot: SnapshotFilter,
-    /// The topic of heartbeats, and the time between two.
+    /// The heartbeat topic and the heartbeat interval. `None` if heartbeats are disabled.
     pub heartbeat: Option<(Arc<str>, Duration)>,
     /// The topic of transaction metadata.
     pub transaction_topic: Option<Arc<str>>,
@@ -51,7 +51,8 @@ impl Options {
     /// Reads the keys of [`keys::common`] for a connector with this topic prefix.
     ///
     /// # Errors
-    /// The first key that is invalid, or that a trail cannot have.
+    /// The first key that is invalid, or that requires per-table topics while `is_per_table` is
+    /// false.
     pub fn read(config: &Config, prefix: &str, is_per_table: bool) -> Result<Self, Problem> {
         let signals = channels(config, "signal.enabled.channels", &["source", "kafka"])?;
         let notifications = channels(config, "notification.enabled.channels", &["sink", "log"])?;
@@ -113,7 +114,8 @@ impl Options {
         }
     }
 
-    /// Returns true if the key of a record in the log identifies its row, in the source's own JSON.
+    /// Returns true if record keys are the rows' own keys, encoded as JSON by the source.
+    /// Converters, transforms and `message.key.columns` each make this false.
     pub fn has_row_keys(&self) -> bool {
         self.path == RecordPath::Direct && !self.columns.has_keys()
     }

@@ -13,7 +13,7 @@ use crate::snapshot::check_condition;
 const OVERRIDES: &str = "snapshot.select.statement.overrides";
 const INCLUDED: &str = "snapshot.include.collection.list";
 
-/// The condition of a table that is not read.
+/// An SQL condition that matches no row. It is used for tables that snapshots must not read.
 const NO_ROWS: &str = "1 = 0";
 
 static SELECT: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -26,11 +26,12 @@ static SELECT: LazyLock<Option<Regex>> = LazyLock::new(|| {
     .ok()
 });
 
-/// The rows that snapshots read, unless they are requested with their own condition.
+/// The configured restrictions on the tables and rows that snapshots read. They do not apply to a
+/// snapshot request that has its own condition.
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotFilter {
     included: Patterns,
-    /// Tables without their quotes, and their conditions.
+    /// Pairs of an unquoted table name and the SQL condition for that table's rows.
     conditions: Vec<(String, String)>,
 }
 
@@ -62,7 +63,8 @@ impl SnapshotFilter {
         overrides.or((!self.included.is_empty()).then_some(INCLUDED))
     }
 
-    /// Returns all conditions, for checks of a database's own syntax.
+    /// Returns all configured SQL conditions, so that a source can check them against its
+    /// database's syntax.
     pub fn conditions(&self) -> impl Iterator<Item = &str> {
         self.conditions.iter().map(|(_, condition)| condition.as_str())
     }
@@ -110,7 +112,8 @@ pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String
     Ok((parts[1].replace(['"', '`'], ""), condition.map(str::to_owned)))
 }
 
-/// Blanks out the literals, quoted names and parentheses of a checked condition.
+/// Returns an SQL condition with its literals, quoted names and parenthesized parts replaced by
+/// spaces.
 fn outside_parentheses(condition: &str) -> String {
     let (mut depth, mut quote) = (0, None);
     let visible = |letter: char| {

@@ -83,7 +83,8 @@ impl Transaction {
         Self { id, time_us, ..Self::default() }
     }
 
-    /// Adds events of a table. Returns the first one's number among all events, and among the table's.
+    /// Counts `events` more events of `table`. Returns two numbers for the first of these events,
+    /// both from 1: its order in the transaction, and its order among the table's events.
     pub fn add(&mut self, table: &str, events: u64) -> (u64, u64) {
         let known = self.tables.iter().rposition(|(name, _)| name == table);
         let at = known.unwrap_or_else(|| {
@@ -126,12 +127,13 @@ pub struct Notification {
     pub request: Option<String>,
     /// Debezium's type, such as `STARTED`.
     pub kind: &'static str,
-    /// The additional data.
+    /// The name-value pairs of the notification's additional data.
     pub data: Vec<(&'static str, String)>,
 }
 
 impl Notification {
-    /// Returns the key and the value for the connector with this topic prefix.
+    /// Returns the key and the value of the notification's record. `server` is the connector's
+    /// topic prefix.
     pub fn record(&self, server: &str, now_us: i64) -> [SchemaAndValue; 2] {
         let aggregate =
             if self.request.is_some() { "Incremental Snapshot" } else { "Initial Snapshot" };

@@ -13,7 +13,7 @@ const MAX_BYTES: usize = 1 << 20;
 /// The request in a signal. Patterns match `schema.table`.
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// Read tables while changes flow.
+    /// Take a snapshot of the matching tables while changes continue to stream.
     Snapshot {
         /// The patterns as they were written.
         names: Vec<String>,

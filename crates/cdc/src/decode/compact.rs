@@ -33,7 +33,7 @@ fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }
 
-/// Reads an object that has members. `member` reads each value.
+/// Reads a non-empty JSON object, and calls `member` to read the value of each member.
 #[inline(always)]
 fn object<'a>(
     input: &mut JsonScanner<'a>,

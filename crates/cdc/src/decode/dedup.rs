@@ -44,7 +44,8 @@ impl DedupState {
         })
     }
 
-    /// Returns whether the record is the next part of the last event in its lane.
+    /// Returns true if the record directly follows the last record of its lane (an ordered sequence
+    /// of changes) and belongs to the same event.
     pub fn continues(&self, hw: &Hw) -> bool {
         self.within(hw)
             .is_some_and(|mark| mark.index == hw.index && mark.part.checked_add(1) == Some(hw.part))
@@ -57,7 +58,8 @@ impl DedupState {
         self.mark(hw).filter(|mark| mark.position == hw.position)
     }
 
-    /// Counts the record last passed to [`Self::advance`] as one that the reader's filters let through.
+    /// Increments [`LaneMark::shown`] for the record's lane. A reader calls this after
+    /// [`Self::advance`] for each record that passes its filters.
     #[inline]
     pub fn count(&mut self, hw: &Hw) {
         if let Some(mark) = hw.lane.as_ref().and_then(|lane| self.lanes.get_mut(lane)) {

@@ -58,7 +58,7 @@ pub struct ChangeEvent<'a> {
     pub operation: Operation,
     /// The record's value.
     pub envelope: Envelope<'a>,
-    /// The other record's key, if this is the delete or the create of a key change.
+    /// For a key change, the new key on the delete record or the old key on the create record.
     pub other_key: Option<&'a [u8]>,
     /// The record's key.
     pub key: Option<&'a [u8]>,
@@ -89,10 +89,10 @@ pub struct Envelope<'a> {
     /// The source position of a snapshot, on its begin and end marks.
     #[serde(borrow, default)]
     pub point: Option<&'a RawValue>,
-    /// The error code of a gap.
+    /// The error code in a gap record, which replaces a row that could not be delivered.
     #[serde(borrow, default)]
     pub code: Option<Cow<'a, str>>,
-    /// The cause of a gap.
+    /// The reason that a gap record gives for the row that could not be delivered.
     #[serde(borrow, default)]
     pub what: Option<Cow<'a, str>>,
 }
@@ -234,7 +234,8 @@ impl<'a> ChangeEvent<'a> {
         self.states.unchanged.iter().chain(&self.states.unavailable).any(|name| name == column)
     }
 
-    /// Returns the table and version that describe the images, if the event has any.
+    /// Returns the table name and version that identify the description of the event's row images.
+    /// Returns `None` for a tombstone or an event without row images.
     #[inline]
     pub fn table_key(&self) -> Option<(&str, u32)> {
         let has_image = self.envelope.before.is_some() || self.envelope.after.is_some();
@@ -293,7 +294,8 @@ fn content<'a>(
 }
 
 impl<'a> Envelope<'a> {
-    /// Returns an envelope without the members of marks, DDL and gaps.
+    /// Returns the envelope of a row change, in which the fields for snapshot marks, DDL and gaps
+    /// are unset.
     pub(super) const fn of_row(
         op: &'a str,
         source: Source<'a>,

@@ -18,7 +18,8 @@ fn key(hw: &Hw) -> (i64, [u8; 16]) {
 }
 
 impl Overlap {
-    /// The most identities that are kept. Repeats of further records are not detected.
+    /// The maximum number of record identities that are kept. Duplicates of records beyond this
+    /// limit are not detected.
     pub const CAPACITY: usize = 250_000;
 
     /// Returns whether the record was seen before.

@@ -66,7 +66,8 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split_terminator(',')
 }
 
-/// Reads a quoted or a bare item, and returns it with the rest. A bare `NULL` is `None`.
+/// Parses the first quoted or unquoted element of `text`, and returns it with the remaining text.
+/// An unquoted `NULL` is returned as `None`.
 fn item(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (bare, rest) = text.split_at(text.find(',').unwrap_or(text.len()));

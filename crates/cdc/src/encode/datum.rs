@@ -16,7 +16,7 @@ use crate::change::Cell;
 use crate::columns::Mask;
 use crate::schema::{ColumnSchema, LogicalType};
 
-/// A converted value, ready for either encoder.
+/// A converted column value, which can be written as JSON or as a Connect value.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Datum<'a> {
     Null,
@@ -31,7 +31,7 @@ pub(super) enum Datum<'a> {
     /// Debezium's `VariableScaleDecimal`: the scale and the unscaled value.
     VariableDecimal(usize, Vec<u8>),
     Array(Vec<Self>),
-    /// JSON shows a map as an object if its keys are text, and otherwise as a list of pairs.
+    /// A map. In JSON it is an object if its keys are text, and otherwise a list of pairs.
     Map {
         has_text_keys: bool,
         entries: Vec<(Self, Self)>,
@@ -89,8 +89,11 @@ fn masked<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
 }
 
 impl Format {
-    /// Converts a cell of a row image. Returns `None` for a column that the image leaves out.
-    /// Under a schema a required column cannot be left out, so it gets its default or a zero.
+    /// Converts a cell of a row image, and adds the column to `states` if its value is unchanged or
+    /// unavailable.
+    ///
+    /// Returns `None` if the column is omitted from the record. With `has_schema`, a required
+    /// column is never omitted: it gets its default or its type's zero value.
     pub(super) fn datum<'a>(
         &'a self,
         column: &'a ColumnSchema,
@@ -143,7 +146,9 @@ impl Format {
         default.filter(|datum| !matches!(datum, Datum::VariableDecimal(..) | Datum::Struct(_)))
     }
 
-    /// Returns `text` where the column can hold it, and otherwise null or the type's zero.
+    /// Returns the placeholder `text` as a value of the column's type. If the type has no
+    /// placeholder, returns null for an optional column and the type's zero value for a required
+    /// one.
     fn substitute<'a>(&self, column: &ColumnSchema, text: &'a str) -> Datum<'a> {
         let kind = &column.logical_type;
         match self.placeholder(kind, text) {
@@ -153,7 +158,8 @@ impl Format {
         }
     }
 
-    /// Returns Debezium's placeholder for a type that can hold one.
+    /// Converts the placeholder `text` for a missing value to the type `kind`. Returns `None` if
+    /// that type cannot represent it.
     fn placeholder<'a>(&self, kind: &LogicalType, text: &'a str) -> Option<Datum<'a>> {
         use LogicalType as T;
         Some(match kind {
@@ -205,7 +211,8 @@ fn zero(schema: &Schema) -> Datum<'static> {
     }
 }
 
-/// Keeps the source's text; only booleans and numbers are not strings (rule R1).
+/// Converts a value without reformatting the database's text. Every type except booleans and
+/// numbers becomes a string (rule R1).
 #[inline(always)]
 pub(super) fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
     use LogicalType as T;
@@ -218,7 +225,8 @@ pub(super) fn source_text<'a>(kind: &LogicalType, text: &'a str) -> Datum<'a> {
     }
 }
 
-/// Converts text to Debezium's form. Returns `None` if the value has none.
+/// Converts a value from the database's text to Debezium's representation. Returns `None` if it
+/// cannot be represented.
 pub(super) fn debezium<'a>(
     kind: &LogicalType,
     modes: &ValueModes,

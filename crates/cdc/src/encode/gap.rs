@@ -28,7 +28,7 @@ struct Envelope<'a> {
     ts_ms: Option<&'a RawValue>,
 }
 
-/// The wrapper of `schemas.enable=true`.
+/// The `schema` and `payload` object that wraps a record's value when `schemas.enable=true`.
 #[derive(Deserialize, Serialize)]
 struct WithSchema<'a> {
     #[serde(borrow)]
@@ -37,7 +37,8 @@ struct WithSchema<'a> {
 }
 
 impl<'a> EncodedChange<'a> {
-    /// Parses a record's value. Returns `None` for anything else, including DDL and snapshot marks.
+    /// Parses the encoded value of a row change or TRUNCATE. Returns `None` for other records,
+    /// including DDL and snapshot marks.
     pub fn parse(value: &'a [u8]) -> Option<Self> {
         let (schema, envelope) = match serde_json::from_slice(value) {
             Ok(envelope) => (None, envelope),

@@ -1,4 +1,4 @@
-//! The direct path: writes keys and envelopes as JSON into one reused buffer.
+//! Encodes keys and envelopes directly as JSON, without converters, in one reused buffer.
 
 use std::ops::Range;
 
@@ -292,7 +292,8 @@ impl FieldWriter for Json {
     }
 }
 
-/// Writes a comma unless the object's first member, which starts at `first`, is still to come.
+/// Writes the comma before a member of a JSON object, unless it is the first member. `first` is the
+/// byte offset at which the first member starts.
 #[inline(always)]
 fn comma(json: &mut Json, first: usize) {
     if json.len() > first {

@@ -43,7 +43,8 @@ pub struct Format {
     pub modes: Option<ValueModes>,
 }
 
-/// One of the two ways to encode changes.
+/// An encoder of record keys and values. [`JsonEncoder`] produces JSON bytes, and [`ValuesEncoder`]
+/// produces Connect values.
 pub trait Encoder {
     /// An encoded key or value.
     type Output: Clone;

@@ -11,37 +11,37 @@ use crate::schema::LogicalType;
 /// configuration that a source sees, the worker replaces every converter's name with this one.
 pub const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
-/// `decimal.handling.mode`.
+/// The representation of decimal values, selected by `decimal.handling.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DecimalMode {
     /// Connect's Decimal: the unscaled number's bytes.
     #[default]
     Precise,
-    /// The digits.
+    /// The decimal's digits as a string.
     Text,
     /// A floating-point number.
     Double,
 }
 
-/// `time.precision.mode`.
+/// The representation of dates and times, selected by `time.precision.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TimeMode {
     /// Milliseconds, microseconds or nanoseconds, depending on the column's precision.
     #[default]
     Adaptive,
-    /// Like `Adaptive`, but times of day are always microseconds.
+    /// Times of day are in microseconds. The unit of a timestamp depends on the column's precision.
     AdaptiveMicros,
-    /// Connect's own types: milliseconds.
+    /// Kafka Connect's own date and time types, which have at most millisecond precision.
     Connect,
     /// ISO 8601 in UTC.
     Iso,
-    /// Microseconds.
+    /// Times and timestamps are in microseconds.
     Micros,
-    /// Nanoseconds.
+    /// Times and timestamps are in nanoseconds.
     Nanos,
 }
 
-/// `binary.handling.mode`.
+/// The representation of binary values, selected by `binary.handling.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum BinaryMode {
     /// Bytes, which JSON shows as base64.
@@ -55,17 +55,18 @@ pub enum BinaryMode {
     Hex,
 }
 
-/// `interval.handling.mode`.
+/// The representation of SQL intervals, selected by `interval.handling.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum IntervalMode {
-    /// Microseconds, a month being 30.4375 days.
+    /// The interval's length in microseconds. A month counts as 30.4375 days.
     #[default]
     Micros,
-    /// ISO 8601.
+    /// The interval as an ISO 8601 duration string.
     Iso,
 }
 
-/// `schema.name.adjustment.mode` and `field.name.adjustment.mode`.
+/// The treatment of characters that Avro rejects in names, selected by
+/// `schema.name.adjustment.mode` or `field.name.adjustment.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum NameMode {
     /// Names are unchanged.
@@ -123,7 +124,8 @@ pub(super) enum TimeUnit {
     Iso,
 }
 
-/// The modes that a configuration selects.
+/// The configured Debezium representations of column values, such as decimals, times and binary
+/// data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(missing_docs, reason = "the types name their keys")]
 pub struct ValueModes {
@@ -133,9 +135,9 @@ pub struct ValueModes {
     pub interval: IntervalMode,
     pub schema_names: NameMode,
     pub field_names: NameMode,
-    /// `key.converter.schemas.enable`.
+    /// Whether JSON keys include their schema (`key.converter.schemas.enable`).
     pub key_schema: bool,
-    /// `value.converter.schemas.enable`.
+    /// Whether JSON values include their schema (`value.converter.schemas.enable`).
     pub value_schema: bool,
 }
 
@@ -149,8 +151,8 @@ const REQUIRED_FORMAT_KEYS: [(&str, &str); 5] = [
     ("binary.handling.mode", "bytes"),
 ];
 
-/// The only value that each mode key accepts without converters, where values are the source's
-/// text.
+/// Each value mode key with the only value that it accepts when no converter is configured. Column
+/// values are then delivered as the database's text.
 const TEXT: [(&str, &str); 6] = [
     ("schema.name.adjustment.mode", "none"),
     ("field.name.adjustment.mode", "none"),

@@ -189,7 +189,7 @@ impl Builder {
         self.datum_at(place.unwrap_or(usize::MAX), name, datum);
     }
 
-    /// Sets the field at `place`. Its `name` is for the error.
+    /// Sets the struct field at index `place`. `name` is used only in the error.
     fn datum_at(&mut self, place: usize, name: &str, datum: Datum<'_>) {
         let Ok(row) = &mut self.0 else { return };
         let field = row.schema().fields().and_then(|fields| fields.iter().nth(place));

@@ -10,7 +10,7 @@ use regex::Regex;
 /// Maximum number of work tables that a notice lists by name.
 const NAMED: usize = 10;
 
-/// A database system. Each has its own tools, so a name that is suspect in one is ordinary in another.
+/// A database system. It determines which online rebuild tools' table names are recognized.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "product names")]
 pub enum Engine {
@@ -78,9 +78,11 @@ static PATTERNS: LazyLock<Vec<(&Convention, Regex)>> = LazyLock::new(|| {
 pub struct WorkTable<'a> {
     /// The tool's name, for messages.
     pub tool: &'static str,
-    /// The table that this one would rebuild: its name in the same schema, or its OID in
-    /// PostgreSQL. Set only if users also choose such names; the table then counts as a work table
-    /// only if that original exists.
+    /// The table that the tool is rebuilding: its name in the same schema, or its OID in
+    /// PostgreSQL.
+    ///
+    /// It is set only for name patterns that ordinary tables can also match. Such a table counts as
+    /// a work table only if the original exists.
     pub original: Option<&'a str>,
 }
 

@@ -28,11 +28,12 @@ pub enum Route {
 pub struct Message<T> {
     /// The record key. `None` if the row has no key, or the change has no row.
     pub key: Option<T>,
-    /// `None` in a tombstone.
+    /// The record value, or `None` for a tombstone.
     pub value: Option<T>,
     /// The columns that have no value.
     pub states: ColumnStates,
-    /// After a key change: the new key in parts 0 and 1, and the old key in part 2.
+    /// For a key change, the new key on the delete record and its tombstone, or the old key on the
+    /// create record.
     pub other_key: Option<T>,
 }
 
@@ -47,7 +48,8 @@ impl Route {
         matches!(self, Self::PerTable { .. })
     }
 
-    /// Encodes a change as its parts.
+    /// Encodes a change as up to three records. A delete may add a tombstone, and on per-table
+    /// topics a key change becomes a delete and a create.
     ///
     /// # Errors
     /// When a cell cannot be read or represented.

@@ -18,7 +18,7 @@ use crate::encode::{Format, JsonEncoder, ValuesEncoder};
 /// Turns one connector's changes into records.
 #[derive(Debug)]
 pub struct RecordFactory {
-    /// The encoder of the direct path.
+    /// The encoder for records that are written directly as JSON, without converters.
     pub encoder: JsonEncoder,
     /// The distribution of changes over topics.
     pub route: Route,
@@ -27,15 +27,16 @@ pub struct RecordFactory {
     values: ValuesEncoder,
     path: RecordPath,
     has_debezium_defaults: bool,
-    /// Whether directly encoded records that are not changes, such as heartbeats, have a schema in
-    /// the key and in the value.
+    /// Two flags, for the key and the value: whether JSON records that are not changes, such as
+    /// heartbeats, include a schema.
     has_schemas: [bool; 2],
-    /// Debezium's context headers, for each path.
+    /// The `__debezium.context` headers, as bytes for directly encoded records and as Connect
+    /// headers for converted records.
     context: (Vec<(&'static str, Bytes)>, Vec<Header>),
 }
 
 impl RecordFactory {
-    /// Returns the factory of one run of a task.
+    /// Creates the record factory for one run of a source task.
     pub fn new(format: Format, route: Route, generation: Generation, options: &Options) -> Self {
         let context = [
             ("__debezium.context.connectorLogicalName", format.server.clone()),
@@ -206,8 +207,8 @@ impl RecordFactory {
         Ok(SourceRecord { partition: Some(0), ..record })
     }
 
-    /// Returns a record with this key and value that is no change, such as a heartbeat. As in
-    /// Debezium, it passes through the transforms and converters. It ends no transaction.
+    /// Builds a record that is not a change, such as a heartbeat. As in Debezium, the record passes
+    /// through the transforms and converters. It is not a transaction boundary.
     pub fn side(
         &self,
         topic: &Arc<str>,

@@ -1,4 +1,4 @@
-//! Turns the names that tables ask for into valid topic names, and detects collisions.
+//! Derives valid Kafka topic names for tables, and detects collisions between them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct TopicRegistry {
     owners: HashMap<Arc<str>, Vec<(String, String)>>,
     /// For each topic, the tables whose records it may hold, including those that are no longer captured.
     writers: HashMap<Arc<str>, BTreeSet<String>>,
-    /// The topics with several writers.
+    /// The topics that may contain the records of more than one table.
     shared: BTreeSet<Arc<str>>,
 }
 
@@ -51,8 +51,8 @@ impl TopicRegistry {
         }
     }
 
-    /// Notes a table that an earlier run delivered. Its records may be in the topic, but another
-    /// table can still claim that topic.
+    /// Records that an earlier run may have written `table` to the topic named `wanted`. This does
+    /// not reserve the topic for that table.
     pub fn remember(&mut self, table: &str, wanted: &str) {
         let topic = self.valid_name(wanted);
         let writers = self.writers.entry(Arc::clone(&topic)).or_default();
@@ -62,15 +62,19 @@ impl TopicRegistry {
         }
     }
 
-    /// Remembers every table of a history, whose topics are named `prefix.schema.table`.
+    /// Calls [`Self::remember`] for every table in `history`, with the topic name
+    /// `prefix.schema.table`.
     pub fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
         for table in history.tables() {
             self.remember(table, &format!("{prefix}.{}", unquoted(table)));
         }
     }
 
-    /// Gives a delivered table that is still captured its topic back, before any other table claims it.
-    /// This never fails, because release 0.2.0 let tables come to share a topic (rule U5).
+    /// Reserves the topic that an earlier run used for a table that is still captured. Call it
+    /// before other tables claim topics.
+    ///
+    /// It never fails on a collision, because release 0.2.0 allowed tables to share a topic (rule
+    /// U5).
     pub fn restore(&mut self, table: &str, wanted: &str) {
         self.remember(table, wanted);
         let owners = self.owners.entry(self.valid_name(wanted)).or_default();

@@ -60,11 +60,12 @@ pub enum SchemaAction {
     NullabilityChanged { id: Option<String>, name: String, nullable: bool },
     /// Records have a new column.
     ColumnAdded { id: Option<String>, name: String, source_type: String },
-    /// Other columns form the key. `from` has the names before the change.
+    /// The table's key columns changed. `from` and `to` are their names before and after the
+    /// change.
     KeyChanged { from: Vec<String>, to: Vec<String> },
-    /// The remaining columns have another order.
+    /// The order of the table's existing columns changed.
     ColumnsReordered,
-    /// An action that a later release wrote.
+    /// An unrecognized action, written by a later release of Highwater.
     #[serde(other)]
     Unknown,
 }
@@ -115,8 +116,8 @@ impl SchemaChange {
         self.actions == [SchemaAction::TableCreated]
     }
 
-    /// Returns the description that the change leads to, as far as the change shows it. It has no
-    /// position and no hidden columns.
+    /// Builds the table description that results from this change. The description has no source
+    /// position and no hidden columns, because the change does not carry them.
     pub fn description(&self) -> TableDescription {
         let dropped = self.actions.iter().filter_map(|action| match action {
             SchemaAction::ColumnDropped { id, .. } => id.clone(),

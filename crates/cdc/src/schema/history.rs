@@ -202,8 +202,8 @@ impl SchemaHistory {
         self.named(table).iter().filter(move |known| begins(known) == at)
     }
 
-    /// Returns true if `seen` is the first proof that a column was dropped, where that column was
-    /// in an earlier version and is already missing from `known`.
+    /// Returns true if `seen` newly reports the drop of a column that an earlier table version had
+    /// and that the version `known` already lacks.
     fn proves_late_drop(&self, known: &TableDescription, seen: &ObservedColumns) -> bool {
         let has = |version: &TableDescription, id: &String| {
             version.columns.iter().any(|column| column.id.as_ref() == Some(id))

@@ -42,7 +42,7 @@ pub struct Hash {
     /// Whether the hash covers Java's serialization of the string, as in version 1 of Debezium's
     /// hash mask.
     is_serialized: bool,
-    /// The column's declared length, which limits the digits.
+    /// The column's declared length, to which the hexadecimal hash is truncated.
     length: Option<usize>,
 }
 

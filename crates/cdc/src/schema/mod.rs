@@ -17,9 +17,12 @@ pub use statement::Dialect;
 pub use table::{ColumnSchema, Key, LogicalType, TableSchema};
 pub(crate) use table::{ConnectSchemas, JsonLayout};
 
-/// The setting which declares that a trail's consumers apply schema changes by id. The source then
-/// does not read a table again after a rename, or after the removal of a partition with bounds.
+/// The configuration key that declares that a trail's consumers track tables by id.
+///
+/// If it is set, the source takes no new snapshot after a table is renamed, or after a partition
+/// with known bounds is removed.
 pub const FOLLOW_IDS_KEY: &str = "consumers.follow.ids";
 
-/// The code of a gap record which says that a snapshot of the table replaces some of its changes.
+/// The error code of a gap record that reports that some of a table's changes were skipped, and
+/// that a snapshot replaces them.
 pub const CHANGES_REPLACED: &str = "CHANGES_REPLACED";

@@ -10,53 +10,56 @@ use super::Mask;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "precision and scale have their SQL meanings")]
 pub enum LogicalType {
-    /// `t` or `f`.
+    /// A boolean, written as `t` or `f`.
     Boolean,
-    /// `1` or `0`.
+    /// A single bit, written as `1` or `0`.
     Bit,
     /// Up to this many bits, the highest first: `0101`.
     Bits(i32),
-    /// Exactly this many bits, as [`Bits`](Self::Bits). Its bytes keep their leading zeros.
+    /// A bit string of exactly this length, such as `0101`. Leading zeros are kept when it is
+    /// converted to bytes.
     FixedBits(i32),
-    /// `-7`.
+    /// An 8-bit integer, such as `-7`.
     Int8,
-    /// `-7`.
+    /// A 16-bit integer, such as `-7`.
     Int16,
-    /// `-7`.
+    /// A 32-bit integer, such as `-7`.
     Int32,
-    /// `-7`.
+    /// A 64-bit integer, such as `-7`.
     Int64,
-    /// `1.5e3`, `NaN`, `Infinity` or `-Infinity`.
+    /// A single-precision number, such as `1.5e3`, `NaN`, `Infinity` or `-Infinity`.
     Float32,
     /// A double-precision number, in the same notation as [`Float32`](Self::Float32).
     Float64,
-    /// `-1.50`, with exactly `scale` fractional digits.
+    /// A decimal with exactly `scale` fractional digits, such as `-1.50`.
     Decimal { precision: i32, scale: i32 },
-    /// `-7`, as a decimal in bytes whatever the decimal mode.
+    /// An integer such as `-7` that is delivered as a Connect decimal in bytes, regardless of
+    /// `decimal.handling.mode`.
     PreciseInteger { precision: i32 },
     /// A decimal without a declared scale: `-1.5`.
     VariableDecimal,
-    /// `-$1,234.50`.
+    /// A currency amount, such as `-$1,234.50`.
     Money,
-    /// `2024-02-29` or `0044-03-15 BC`.
+    /// A date, such as `2024-02-29` or `0044-03-15 BC`.
     Date,
-    /// `13:14:15.123`.
+    /// A time of day, such as `13:14:15.123`.
     Time { precision: usize },
     /// `-838:59:59.123`: a time that can be negative or longer than a day.
     SignedTime { precision: usize },
-    /// `2024`.
+    /// A year, such as `2024`.
     Year,
-    /// `2024-02-29 13:14:15.123`.
+    /// A timestamp without a time zone, such as `2024-02-29 13:14:15.123`.
     Timestamp { precision: usize },
-    /// `13:14:15+05:30`.
+    /// A time of day with a UTC offset, such as `13:14:15+05:30`.
     ZonedTime,
-    /// `2024-02-29 13:14:15.123+05:30`.
+    /// A timestamp with a UTC offset, such as `2024-02-29 13:14:15.123+05:30`.
     ZonedTimestamp { precision: usize },
     /// ISO 8601 text that Debezium marks with this name under `io.debezium.time`.
     TimeText(&'static str),
-    /// `1 year 2 mons 3 days 04:05:06.789`.
+    /// An SQL interval, such as `1 year 2 mons 3 days 04:05:06.789`.
     Interval,
-    /// [`Cell::Bytes`](crate::Cell::Bytes), or `\x00ff`.
+    /// Binary data, given as [`Cell::Bytes`](crate::Cell::Bytes) or as hexadecimal text such as
+    /// `\x00ff`.
     Binary,
     /// Any text.
     Text,
@@ -74,25 +77,26 @@ pub enum LogicalType {
     NamedText(&'static str),
     /// Any text, delivered as its bytes. Debezium does so for types that it does not know.
     Opaque,
-    /// `{1,NULL,"a b"}`, with one dimension that starts at 1.
+    /// A one-dimensional array whose first index is 1, such as `{1,NULL,"a b"}`.
     Array(Box<Self>),
-    /// `"a"=>"1", "b"=>NULL`, delivered as a map or as JSON text.
+    /// Key-value pairs such as `"a"=>"1", "b"=>NULL`, delivered as a map or as JSON text.
     Pairs { is_map: bool },
-    /// `(1.5,2)`.
+    /// A geometric point, such as `(1.5,2)`.
     Point,
     /// Extended well-known binary, in hexadecimal digits.
     Geometry { is_geography: bool },
     /// `\x` and MySQL's geometry format in hexadecimal digits: the SRID, then well-known binary.
     Spatial { is_point: bool },
-    /// `[1.5,2]`.
+    /// A vector of floating-point numbers, such as `[1.5,2]`.
     Vector { is_double: bool },
+    /// A sparse vector, written as `index:value` pairs and the number of dimensions:
     /// `{1:1.5,3:2}/5`.
     SparseVector,
     /// A type without a Debezium form. Its values stay the source's text.
     Other,
 }
 
-/// One column.
+/// A column's name and type, and the exclusion or mask that applies to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ColumnSchema {
     /// The column's name.
@@ -147,9 +151,10 @@ pub struct TableSchema {
 /// The parts of a table's JSON that are the same in every record.
 #[derive(Clone, Debug)]
 pub(crate) struct JsonLayout {
-    /// Each column's `"name":`.
+    /// The JSON text `"name":` for each column, prepared once.
     pub(crate) members: Vec<String>,
-    /// The members of `source` before and after `sequence`.
+    /// The JSON text of the envelope's `source` members, split into the parts before and after
+    /// `sequence`.
     pub(crate) source: [String; 2],
     /// `{"schema":…,"payload":` for keys and for values, or empty if schemas are disabled.
     pub(crate) prefixes: [String; 2],
@@ -179,7 +184,8 @@ impl TableSchema {
         Self { names, topic, version, columns, key, is_binlog: false, json, connect }
     }
 
-    /// Gives records the `source` of Debezium's binary log connectors, which has no `schema`.
+    /// Selects the `source` block layout of Debezium's binlog connectors, which has no `schema`
+    /// field.
     #[must_use]
     pub const fn of_binlog(mut self) -> Self {
         self.is_binlog = true;

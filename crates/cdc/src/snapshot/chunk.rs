@@ -45,23 +45,27 @@ pub enum SnapshotEdge {
 /// One step of delivering a chunk.
 #[derive(Debug)]
 pub enum Step<R> {
-    /// Store this progress from here on, and write the mark with its record index if there is one.
+    /// Adopt this snapshot progress. If a begin or end mark is given, write it with the given
+    /// record index.
     Advance(Progress, Option<(SnapshotEdge, u64)>),
-    /// Write a row with its record index, under a position that holds this progress.
+    /// Write a snapshot row. The fields are the row, its record index, its `source.snapshot` value
+    /// and the snapshot progress after it.
     Row(R, u64, SnapshotMark, RowProgress),
 }
 
-/// The progress after one row. Few positions are ever stored, so it is built only on demand.
+/// The snapshot progress after one row. The full [`Progress`] is built on demand, because only a
+/// few rows' positions are ever stored.
 #[derive(Debug)]
 pub struct RowProgress {
-    /// The progress before the chunk's rows, the table, and its order.
+    /// The snapshot progress before this chunk's rows, the table's name, and the names of its sort
+    /// columns.
     chunk: Arc<(Progress, String, Vec<String>)>,
     frontier: Vec<String>,
     records: u64,
 }
 
 impl RowProgress {
-    /// Builds the progress.
+    /// Builds the full snapshot progress as of this row.
     pub fn get(&self) -> Progress {
         let (before, table, order) = &*self.chunk;
         let mut progress = before.clone();
@@ -72,8 +76,8 @@ impl RowProgress {
 }
 
 impl<P, C, R> Chunk<P, C, R> {
-    /// Adds a row of about `bytes` bytes, whose sort key is `frontier`. Returns `Break` if the
-    /// chunk is already full, which also shows that it is not the table's last.
+    /// Adds a row of about `bytes` bytes, whose sort key is `frontier`. If the chunk is already
+    /// full, rejects the row with `Break` and clears `is_last`.
     pub fn push(&mut self, row: R, frontier: Vec<String>, bytes: usize) -> ControlFlow<()> {
         if self.rows.len() >= self.max_rows || self.bytes >= MAX_BYTES {
             self.is_last = false;
@@ -94,7 +98,7 @@ impl<P, C, R> Chunk<P, C, R> {
         self.rows.len()
     }
 
-    /// Moves `progress` past the chunk.
+    /// Updates `progress` to record that all rows of this chunk were delivered.
     pub fn advance(&self, progress: &mut Progress) {
         match self.rows.last().filter(|_| !self.is_last) {
             Some((_, frontier)) => progress.reach(&self.table, &self.order, frontier),

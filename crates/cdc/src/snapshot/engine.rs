@@ -1,4 +1,5 @@
-//! Plans chunks, holds them until they are due, and decides what follows a failed read.
+//! Plans snapshot chunks, buffers each until the log reader reaches its position, and decides how
+//! to retry a failed read.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ const MIN_CHUNK_ROWS: usize = 1_000;
 pub enum Retry {
     /// Read a smaller chunk.
     Smaller,
-    /// Read the chunk again, as of a later point.
+    /// Read the chunk again, as of a later position in the database's log.
     Again,
     /// No retries are left for a chunk of this many rows.
     Exhausted(usize),
@@ -24,7 +25,7 @@ pub struct SnapshotEngine<P, C, R> {
     /// The progress of the delivered rows. The source stores it after every change.
     pub progress: Progress,
     settings: SnapshotSettings,
-    /// Chunks that wait for the log reader to reach their point.
+    /// The chunks that were read and wait for the log reader to reach their `until` position.
     held: VecDeque<Chunk<P, C, R>>,
     /// The chunk size for the current table.
     rows: usize,
@@ -48,12 +49,14 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         self.failures > 0
     }
 
-    /// Returns the point at which the log reader must stop until the next chunk is delivered.
+    /// Returns the log position of the oldest buffered chunk. The log reader must not read past it
+    /// until that chunk is delivered.
     pub fn barrier(&self) -> Option<P> {
         rule!("snapshot.limit", self.held.front().map(|chunk| chunk.until) => None)
     }
 
-    /// Returns the first of the named `tables` that `progress` still needs, preferred ones first.
+    /// Selects the next table to read among the `tables` that `progress` has not finished. Tables
+    /// listed in the `first_tables` setting take priority.
     pub fn next_table<T>(
         &self,
         progress: &Progress,
@@ -66,8 +69,8 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         tables.filter(|(name, _)| progress.wants(name)).min_by_key(rank).map(|(_, table)| table)
     }
 
-    /// Returns the progress as it will be once the waiting chunks are delivered, or `None` if no
-    /// more chunks may wait.
+    /// Returns the snapshot progress as it will be after the buffered chunks are delivered. Returns
+    /// `None` if the buffer is full.
     pub fn read_ahead(&self) -> Option<Progress> {
         let mut ahead = self.progress.clone();
         self.held.iter().for_each(|chunk| chunk.advance(&mut ahead));
@@ -105,7 +108,7 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         }
     }
 
-    /// Holds a filled chunk until it is due.
+    /// Buffers a filled chunk until the log reader reaches the chunk's `until` position.
     pub fn hold(&mut self, chunk: Chunk<P, C, R>) {
         self.failures = 0;
         if chunk.is_last {
@@ -128,20 +131,22 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         Retry::Exhausted(self.rows)
     }
 
-    /// Takes the next chunk if the log reader has `reached` its point. `None` means that no log is
-    /// read, so every chunk is due.
+    /// Removes and returns the oldest buffered chunk if the log reader's position, `reached`, is at
+    /// or after the chunk's.
+    ///
+    /// Pass `None` if the database's log is not being read. The chunk is then returned at once.
     pub fn take_due(&mut self, reached: Option<P>) -> Option<Chunk<P, C, R>> {
         let is_early =
             |until| rule!("snapshot.held", reached.is_some_and(|it| it < until) => false);
         self.held.pop_front_if(|chunk| !is_early(chunk.until))
     }
 
-    /// Drops the held chunks, so that they are read again.
+    /// Discards the buffered chunks, so that their rows are read again.
     pub fn discard(&mut self) {
         self.held.clear();
     }
 
-    /// Reads no more rows of a table.
+    /// Marks a table's snapshot as finished, and discards its buffered chunks.
     pub fn skip(&mut self, table: &str) {
         self.held.retain(|chunk| chunk.table != table);
         self.progress.finish(table);
@@ -153,7 +158,8 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         self.progress.end();
     }
 
-    /// Follows a rename. What was still to be read is read from the start under the new name.
+    /// Handles a table rename. An unfinished table is read again from its first row under the new
+    /// name.
     pub fn rename(&mut self, from: &str, to: &str) {
         self.held.clear();
         rule!("snapshot.renamed", self.progress.rename(from, to) => ());

@@ -19,7 +19,7 @@ pub struct Progress {
     pub(super) records: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     paused: bool,
-    /// The requested tables; `None` means all captured tables.
+    /// The tables that the snapshot covers. `None` means all captured tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     scope: Option<Vec<String>>,
     #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ pub struct Progress {
     /// The progress of each table that was started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     tables: BTreeMap<String, TableProgress>,
-    /// The id of the request that is being read.
+    /// The id of the request that started the running snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<String>,
     /// Requests that wait for the running snapshot, oldest first.
@@ -176,7 +176,7 @@ impl Progress {
         self.request.as_deref()
     }
 
-    /// Ends the snapshot, and keeps only the count of records and the queue.
+    /// Ends the running snapshot. Only the record count and the queued requests are kept.
     pub fn end(&mut self) {
         let queued = std::mem::take(&mut self.queued);
         *self = Self { records: self.records, queued, ..Self::default() };

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-/// The occasions on which tables are read without a signal.
+/// The setting that decides when a source takes a snapshot without a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotMode {
-    /// At the first start, and when a table that may have rows becomes captured.
+    /// Take a snapshot at the first start, and when a table that may have rows becomes captured.
     Initial,
-    /// At the first start; the database's log is not read.
+    /// Take a snapshot at the first start, and do not read changes from the database's log.
     Only,
-    /// Never.
+    /// Take a snapshot only when a signal requests one.
     OnSignal,
 }
 
 /// The snapshot mode, chunking and filters of a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotSettings {
-    /// The occasions on which tables are read without a signal.
+    /// The setting that decides when a snapshot is taken without a signal.
     pub mode: SnapshotMode,
     /// The maximum number of rows in a chunk.
     pub chunk_rows: usize,

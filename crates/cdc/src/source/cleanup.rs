@@ -5,7 +5,7 @@ use highwater_connector::RecordPath;
 use super::{NoRow, SourceSettings};
 use crate::Op;
 
-/// The facts about one snapshot of a table.
+/// The properties of a table's snapshot that decide how deleted rows are removed from consumers.
 #[derive(Clone, Copy, Debug)]
 pub struct TableRead {
     /// Whether the snapshot leaves out rows, for example by a condition.
@@ -17,13 +17,14 @@ pub struct TableRead {
 }
 
 impl TableRead {
-    /// Returns true if consumers must end up with only the rows of this snapshot.
+    /// Returns true if the snapshot replaces all rows that consumers have of the table.
     const fn replaces(self, settings: &SourceSettings) -> bool {
         // With deletes skipped, consumers keep the deleted rows on purpose.
         !(self.is_partial || self.is_repeat && settings.skipped.delete)
     }
 
-    /// Returns true if the snapshot neither removes nor overwrites the rows that consumers have.
+    /// Returns true if the snapshot gives consumers duplicate rows. This happens when a table
+    /// without a key is read again while deletes are skipped.
     pub const fn repeats_rows(self, settings: &SourceSettings) -> bool {
         self.is_repeat && !self.has_key && settings.skipped.delete
     }
@@ -32,7 +33,7 @@ impl TableRead {
 /// The records that a snapshot writes before or after its rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cleanup {
-    /// No record.
+    /// No cleanup record is written.
     Nothing,
     /// A `snapshot_begin` record, which tells a trail's consumers to discard the rows that they
     /// have of the table.

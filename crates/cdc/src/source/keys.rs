@@ -30,8 +30,8 @@ pub fn definition(
     ConfigDef::new(keys)
 }
 
-/// Returns a source's own restricted keys, and the shared ones that it neither restricts nor
-/// ignores itself.
+/// Returns the configuration keys for which a source supports only some values. These are `own`,
+/// plus the shared restricted keys that are in neither `own` nor `ignored`.
 pub fn restricted(own: &[Restricted], ignored: &[Ignored]) -> Vec<Restricted> {
     let is_own = |name: &str| {
         own.iter().any(|(key, ..)| *key == name)

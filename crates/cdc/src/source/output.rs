@@ -94,14 +94,15 @@ pub struct Gap {
     pub key: Option<Bytes>,
     /// The error that stops the task unless the row may be skipped.
     pub error: ConnectorError,
-    /// The cause for the gap record. It must not quote column values.
+    /// The reason for skipping the row, which is written to the gap record. It must not quote
+    /// column values.
     pub cause: String,
     /// The value for the dead-letter topic.
     pub dead_letter: Option<Bytes>,
 }
 
-/// The position and time shared by a run of snapshot records, such as one chunk, and the event
-/// index of the next record.
+/// The source position and time that a group of snapshot records shares, such as one chunk. It also
+/// counts the records' event indexes.
 #[derive(Clone, Debug)]
 pub struct Stamp {
     /// The position, as text that sorts in log order.
@@ -118,7 +119,7 @@ impl Stamp {
         Self { point, index: 0, time_us: now_us() }
     }
 
-    /// Returns the origin of the next record, and counts that record.
+    /// Returns the [`Origin`] of the next snapshot record, and increments the event index.
     pub fn origin(&mut self, mark: SnapshotMark) -> Origin<'_> {
         self.index += 1;
         Origin {
@@ -131,7 +132,8 @@ impl Stamp {
     }
 }
 
-/// The records of one task.
+/// Encodes a source task's changes as records, and buffers them until they are passed to the
+/// worker.
 #[derive(Debug)]
 pub struct Output {
     /// The records that are not yet passed to the worker.
@@ -154,7 +156,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// Returns the output of a task that continues after the `stored` table descriptions.
+    /// Creates an empty output buffer. `stored` has the table descriptions that earlier runs wrote
+    /// to the schema topic.
     pub fn new(
         settings: &SourceSettings,
         format: Format,
@@ -421,7 +424,8 @@ impl Output {
         }
     }
 
-    /// Appends or logs notifications, as the settings say.
+    /// Appends snapshot notifications as records, logs them, or both, as
+    /// `notification.enabled.channels` selects.
     pub fn notify(&mut self, notifications: Vec<Notification>, position: &Arc<dyn Position>) {
         for notification in notifications {
             if self.settings.options.logs_notifications {

@@ -61,15 +61,16 @@ impl Dialect {
 /// The value of `snapshot.mode`, which decides when tables are read without a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotMode {
-    /// When a table becomes captured.
+    /// Take a snapshot of each table when it becomes captured.
     Initial,
-    /// Once, without reading changes afterwards.
+    /// Take the initial snapshot, and do not read changes afterwards.
     InitialOnly,
-    /// As `Initial`, and when the stored position cannot be resumed.
+    /// Take a snapshot of each newly captured table, and a new snapshot if the source cannot resume
+    /// at the stored position.
     WhenNeeded,
-    /// As `WhenNeeded`, and at every start.
+    /// Take a snapshot at every start, in addition to the cases of `WhenNeeded`.
     Always,
-    /// Never.
+    /// Take snapshots only on request.
     NoData,
 }
 
@@ -111,7 +112,7 @@ pub struct SourceSettings {
     pub options: Options,
     /// The operations that are not delivered.
     pub skipped: Skipped,
-    /// The occasions on which tables are read without a request.
+    /// The value of `snapshot.mode`, which decides when a snapshot is taken without a request.
     pub snapshot: SnapshotMode,
     /// The maximum number of rows in a snapshot chunk.
     pub chunk_rows: usize,
@@ -166,17 +167,20 @@ impl SourceSettings {
         })
     }
 
-    /// Returns the response to a table that changes without row events (rule R7). If none is
-    /// configured, it is a snapshot, or `fallback` if `snapshot.mode` is `no_data` or transforms
-    /// are used.
+    /// Returns the configured response to a table whose contents change without row events (rule
+    /// R7).
+    ///
+    /// The default is a new snapshot. With `snapshot.mode=no_data` or with transforms, the default
+    /// is `fallback`.
     pub fn handling(&self, fallback: ChangeHandling) -> ChangeHandling {
         // Transforms may turn rows into events, which a second snapshot would send again.
         let reads = self.snapshot.reads_data() && self.options.path != RecordPath::Transformed;
         self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
     }
 
-    /// Returns `error` with its remedy adapted to `snapshot.mode=no_data`. Advice to start over
-    /// then begins with setting the mode to `initial`, or no table would be read.
+    /// Adapts an error's remedy to `snapshot.mode=no_data`. If the remedy is to start over, it
+    /// first tells the operator to set the mode to `initial`, because no table would be read
+    /// otherwise.
     pub fn advised(&self, error: ConnectorError) -> ConnectorError {
         if self.snapshot.reads_data() {
             return error;

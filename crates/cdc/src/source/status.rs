@@ -59,7 +59,8 @@ impl Warnings {
         texts.into_iter().for_each(|text| self.raise(kind, text.clone(), text));
     }
 
-    /// Raises the warning for [`TableRead::repeats_rows`](super::TableRead::repeats_rows).
+    /// Raises the warning that a new snapshot duplicated rows, because `table` has no key and
+    /// deletes are skipped.
     pub fn raise_repeated_rows(&mut self, table: impl Display) {
         let text = format!(
             "{table} has no key and deletes are skipped, so its new snapshot repeated rows"

@@ -17,7 +17,8 @@ pub trait Entry: Serialize + DeserializeOwned {
     /// The identity of an entry.
     type Id: Eq + Hash;
 
-    /// Returns the entry's identity, and false if this is its removal.
+    /// Returns the entry's identity and a flag that is true if the entry is set, or false if it is
+    /// removed.
     fn id(&self) -> (Self::Id, bool);
 }
 
@@ -63,7 +64,8 @@ struct RecordValue<E> {
     entry: E,
 }
 
-/// The newest value of each key in the state topic. It is `None` if it cannot be parsed.
+/// The newest value of each key in the state topic. A value that cannot be parsed is kept as
+/// `None`.
 pub struct StoredRecords<E>(BTreeMap<u64, Option<RecordValue<E>>>);
 
 impl<E> Default for StoredRecords<E> {
@@ -135,8 +137,10 @@ impl<I: Eq + Hash> Journal<I> {
         (key(self.sequence), serde_json::to_vec(&value).unwrap_or_default().into())
     }
 
-    /// Returns the keys that may get tombstones now that a stored offset covers the records up to
-    /// `stored`. The tombstones must be written before any new record, which may reuse one of the
+    /// Returns the keys of the superseded state records that can now be deleted. `stored` is the
+    /// last sequence number that the stored offset covers.
+    ///
+    /// Write their tombstones before any new record, because a new record may reuse one of the
     /// keys.
     pub fn take_obsolete(&mut self, stored: u64) -> impl Iterator<Item = Bytes> {
         let next = move || self.obsolete.pop_front_if(|(after, _)| *after <= stored);

@@ -20,7 +20,7 @@ const SIGNAL_PAUSE: Duration = Duration::from_millis(500);
 pub struct Background<T>(pub JoinHandle<T>);
 
 impl<T: Send + 'static> Background<T> {
-    /// Starts the work.
+    /// Spawns `work` as a background task.
     pub fn spawn(work: impl Future<Output = T> + Send + 'static) -> Self {
         Self(tokio::spawn(work))
     }
@@ -34,7 +34,7 @@ impl<T> Drop for Background<T> {
 
 /// Follows a topic of signals in the background.
 pub struct Signals {
-    /// The records, in order.
+    /// The receiver of the signal topic's records, in offset order.
     pub records: mpsc::Receiver<OwnRecord>,
     _work: Background<()>,
 }

@@ -69,8 +69,10 @@ fn signal(prefix: &str, mut signal: Value, mut answer: Value) -> Outcome {
     Outcome { writes: vec![ActionWrite::Record { topic, key, value }], answer }
 }
 
-/// Finds the table that `asked` names. `names` returns a table's exact name, its name without quotes,
-/// and its name without the schema. The last two match in any case.
+/// Finds the table that an operator named in `asked`.
+///
+/// `names` returns a table's exact name, its unquoted name, and its name without the schema. The
+/// unquoted and schemaless names are matched case-insensitively.
 ///
 /// # Errors
 /// If no table or several tables match.

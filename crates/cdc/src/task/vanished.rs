@@ -48,8 +48,8 @@ impl Search {
         Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
     }
 
-    /// Sends every key whose newest record is a row of the table from before the snapshot. The
-    /// connector must write nothing else to the topic meanwhile.
+    /// Sends to `found` each key that was last written as a row of the table before the snapshot
+    /// began. The connector must not write to the topic during the search.
     pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
         let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
         while let Some((share, of)) = shares.pop() {
@@ -103,8 +103,9 @@ impl Search {
         Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
     }
 
-    /// Returns true if a record with this value belongs to the table. Other tables reach its topic
-    /// through a similar name, an earlier transform or another connector.
+    /// Returns true if the record with this value belongs to the searched table. The topic may also
+    /// contain other tables' records, because of a name collision, an earlier transform or another
+    /// connector.
     fn is_own(&self, value: &[u8]) -> bool {
         #[derive(Deserialize)]
         struct Envelope {
@@ -133,9 +134,10 @@ impl Search {
     }
 }
 
-/// Returns an encoded key or value without its embedded schema or schema registry header. Keys are
-/// compared in this form: after a key's type changed, a consumer reads the old and the new bytes as
-/// one key, so a tombstone for the old would delete the row.
+/// Strips the embedded schema or schema registry header from an encoded key or value.
+///
+/// Keys are compared in this form, because a consumer treats keys that differ only in schema as
+/// equal. After a key's type changes, a tombstone for the old bytes would delete the current row.
 fn payload(key: &[u8]) -> &[u8] {
     #[derive(Deserialize)]
     struct Wrapped<'a> {

@@ -1,4 +1,4 @@
-//! The change model through its public interface.
+//! Integration tests of the crate's public interface.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod paths;

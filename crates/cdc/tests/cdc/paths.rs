@@ -1,4 +1,4 @@
-//! The values path and the direct path encode every change alike.
+//! Tests that `ValuesEncoder` and `JsonEncoder` produce equivalent records for every change.
 
 use bytes::Bytes;
 use highwater_cdc::encode::{
@@ -92,7 +92,8 @@ fn kinds() -> Vec<(T, String)> {
     kinds
 }
 
-/// A column, and for its old and new cell a text and a choice of what the cell holds.
+/// A generated column with its before and after cells. Each cell has a text, and a number that
+/// selects a value, NULL, absent or unchanged.
 type Column = (ColumnSchema, [(String, u8); 2]);
 
 fn column() -> impl Strategy<Value = Column> {
@@ -153,7 +154,7 @@ fn members(json: &Value) -> Vec<String> {
     all
 }
 
-/// Asserts that a consumer reads `values` from the direct path's bytes, and finds nothing more.
+/// Asserts that the directly encoded JSON in `direct` decodes to `values` and has no extra members.
 fn assert_same(direct: Option<&Bytes>, values: Option<&SchemaAndValue>, has_schema: bool) {
     assert_eq!(direct.is_some(), values.is_some());
     let (Some(direct), Some(values)) = (direct, values) else { return };

@@ -31,7 +31,7 @@ pub trait CapturedTables<N: Name> {
 struct RequestedTable<N> {
     name: N,
     condition: Option<String>,
-    /// The reason that the table cannot be read.
+    /// The reason that the table cannot be read, if there is one.
     refusal: Option<String>,
 }
 
@@ -208,7 +208,7 @@ pub enum Plan {
     Snapshot(Arguments),
 }
 
-/// Plans the operator actions `snapshot` and `snapshot-cancel`. `has_state` says whether the stored
+/// Plans the operator actions `snapshot` and `snapshot-cancel`. `has_state` is true if the stored
 /// offset refers to the state topic.
 ///
 /// # Errors

@@ -15,7 +15,7 @@ pub trait Cursor: Clone + Default + PartialEq + Debug {
     /// Returns true if the job may have written records.
     fn has_begun(&self) -> bool;
 
-    /// Returns the cursor of a requested job with this condition.
+    /// Returns the initial cursor for a requested snapshot job, given the request's SQL condition.
     fn requested(_condition: Option<&str>) -> Self {
         Self::default()
     }
@@ -25,8 +25,8 @@ pub trait Cursor: Clone + Default + PartialEq + Debug {
         true
     }
 
-    /// Copies into this cursor any state that must survive from a queued job that this cursor's job
-    /// replaces.
+    /// Copies any state that must be preserved from `_replaced`, a queued job that the new job
+    /// supersedes. The default copies nothing.
     fn inherit(&mut self, _replaced: &Job<Self>) {}
 }
 
@@ -46,7 +46,7 @@ pub struct Job<C> {
     /// The number of rows delivered so far.
     #[serde(default)]
     pub rows: u64,
-    /// The source's progress.
+    /// The source-specific progress of the job, such as the last key that was read.
     #[serde(flatten)]
     pub cursor: C,
 }
@@ -58,7 +58,8 @@ impl<C: Cursor> Job<C> {
         self.condition.is_none() && self.cursor.covers_table()
     }
 
-    /// Returns true if only an operator asked for the job. Its failure does not stop the task.
+    /// Returns true if the job was requested and the connector has no reason of its own to run it.
+    /// The failure of such a job does not stop the task.
     pub const fn is_optional(&self) -> bool {
         self.request.is_some() && self.reason.is_none()
     }

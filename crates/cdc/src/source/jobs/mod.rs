@@ -17,7 +17,7 @@ pub use command::{CapturedTables, Command, Plan, check_partial_read, plan_action
 pub use job::{Cursor, Ending, Job, Outcome, TableJobs};
 pub use report::{TableReport, pending_requests, snapshot_report};
 
-/// The place of a table in the queue. A table whose job has begun comes first.
+/// The sort key of a table in the snapshot queue. A table whose job has begun sorts first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Place<N> {
     is_waiting: bool,
@@ -109,7 +109,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.queue.iter().filter_map(|place| Some((&place.name, self.job(&place.name)?)))
     }
 
-    /// Returns those of [`Self::waiting`] that are not paused.
+    /// Returns each table whose current snapshot job is not paused, with that job.
     pub fn runnable(&self) -> impl Iterator<Item = (&N, &Job<C>)> + Clone {
         self.waiting().filter(|(_, job)| job.is_first || !self.is_paused)
     }
@@ -124,17 +124,19 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.queue.is_empty()
     }
 
-    /// Adds a job for a table.
+    /// Queues a snapshot job for a table.
     ///
-    /// A first snapshot goes to the front. Another job that reads the whole table replaces all jobs
-    /// but a first snapshot, including one that has begun. A job that nobody requested is dropped
-    /// if a waiting one does the same.
+    /// The table's first snapshot goes to the front of its queue. Any other job that reads the
+    /// whole table replaces the table's jobs, even a running one, but never its first snapshot. A
+    /// job without a request is dropped if a waiting job already covers it.
     pub fn queue(&mut self, name: &N, job: Job<C>) {
         self.change_table(name, |table| table.queue(job));
     }
 
-    /// Ends a table's current job. `failure` is the cause of `Ending::Failed`. An incomplete job
-    /// leaves the table stale if it had begun a whole-table read, or was meant to repair the table.
+    /// Ends a table's current snapshot job. `failure` is the error for `Ending::Failed`.
+    ///
+    /// An incomplete job leaves the table stale if it had started to read the whole table, or if it
+    /// was meant to repair the table.
     pub fn end(&mut self, name: &N, ending: Ending, failure: Option<String>) {
         let tables = self.job(name).map(|job| self.collections(job)).unwrap_or_default();
         let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
@@ -180,8 +182,10 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.stale.iter().filter_map(stale).collect()
     }
 
-    /// Returns the role of a row of `job` within its snapshot. `row` counts from 1, and `last` is
-    /// set for the table's last row: to `Last` if no later table has rows, or else `LastOfTable`.
+    /// Returns the `source.snapshot` value for row number `row` of `job`, counted from 1.
+    ///
+    /// Pass `last` only for the table's last row. It must be `Last` if no later table has rows, and
+    /// otherwise `LastOfTable`.
     #[inline]
     pub fn row_mark(&self, job: &Job<C>, row: u64, last: Option<SnapshotMark>) -> SnapshotMark {
         let has_no_rows = |table: &TableJobs<C>| table.last.is_none();
@@ -251,7 +255,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.notify(request.as_deref(), "IN_PROGRESS", &data);
     }
 
-    /// Lists the tables that wait for the same request as `job`, if notifications are enabled.
+    /// Returns the names of the tables queued by the same request as `job`, for use in
+    /// notifications.
     fn collections(&self, job: &Job<C>) -> String {
         if self.notifications.is_none() {
             return String::new();

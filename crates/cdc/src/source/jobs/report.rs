@@ -14,7 +14,7 @@ use crate::source::{Name, Result, SourceSettings};
 pub struct TableReport {
     /// The table's name.
     pub table: String,
-    /// `waiting`, `reading`, `completed`, `cancelled`, `failed` or `stale`.
+    /// The snapshot's state: `waiting`, `reading`, `completed`, `cancelled`, `failed` or `stale`.
     pub state: &'static str,
     /// The number of rows delivered, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ pub async fn pending_requests(
     Ok(pending)
 }
 
-/// Returns the JSON of the report.
+/// Builds the JSON `snapshot` report from the ids of pending requests and the state of each table.
 pub fn snapshot_report(pending: &[String], tables: impl Iterator<Item = TableReport>) -> Value {
     json!({ "pending_requests": pending, "tables": tables.collect::<Vec<_>>() })
 }

@@ -54,7 +54,7 @@ pub struct Context<S: DatabaseSource> {
     pub(super) signal_topics: Vec<SignalTopic>,
     pub(super) next_tick: Instant,
     pub(super) next_heartbeat: Instant,
-    /// The last offset that was passed to the worker while no transaction was partly delivered.
+    /// The last offset that was passed to the worker between two transactions.
     sent: S::Offset,
 }
 
@@ -138,8 +138,8 @@ impl<S: DatabaseSource> Context<S> {
         Ok(())
     }
 
-    /// Starts reading the signal topics. Signals that are older than the first start, or than the
-    /// setting that names their topic, are ignored.
+    /// Starts reading the signal topics at their stored offsets. A topic without a stored offset is
+    /// read from its end, so its earlier signals are ignored.
     async fn follow_signals(&mut self) -> Result<()> {
         let own = signals_topic(&self.shared().scope);
         let debezium = self.shared().options.signal_topic.clone();
@@ -170,15 +170,18 @@ impl<S: DatabaseSource> Context<S> {
         self.state.has_changes(&self.jobs)
     }
 
-    /// Appends state topic records for the changed state and jobs, and makes `self.offset` cover
-    /// them. A restart sees them only once that offset, carried by a later record, is stored.
+    /// Appends a state topic record for each change to the state and snapshot jobs, and updates
+    /// `self.offset` to include those records.
+    ///
+    /// A restart loads the changes only after that offset has been stored.
     pub fn save_state(&mut self) {
         if self.has_changes() {
             self.save_state_at(&self.position());
         }
     }
 
-    /// Does the same as [`Self::save_state`], with records that carry an earlier position.
+    /// Appends state topic records as [`Self::save_state`] does, but gives them the restart
+    /// position `before` instead of the current offset.
     pub fn save_state_at(&mut self, before: &Arc<dyn Position>) {
         if self.has_changes() {
             let stored = self.links.shared.stored.load(Ordering::Relaxed);
@@ -248,7 +251,8 @@ impl<S: DatabaseSource> Context<S> {
         self.links.messages.send(message).await.map_err(|_| stopped(self.shared()))
     }
 
-    /// Saves the state, and has the offset stored before any later record is written.
+    /// Saves the state, flushes the buffered records, and asks the worker to store the offset
+    /// before it writes any later record.
     ///
     /// # Errors
     /// When the task was stopped.
@@ -256,7 +260,8 @@ impl<S: DatabaseSource> Context<S> {
         self.request_store().await.map(drop)
     }
 
-    /// Does the same as [`Self::checkpoint`], and waits until the log has the offset.
+    /// Saves the state, flushes the buffered records, and waits until the worker has stored the
+    /// offset.
     ///
     /// # Errors
     /// When the task was stopped.
@@ -302,8 +307,8 @@ impl<S: DatabaseSource> Context<S> {
         Ok(())
     }
 
-    /// Loads the keys of the snapshot rows that reached `topic` with the position `point` before an
-    /// interruption, so that `Output::take_delivered` can recognize those rows.
+    /// Loads the keys of the rows that an interrupted snapshot already wrote to `topic` at the
+    /// position `point`. `Output::take_delivered` then recognizes those rows.
     ///
     /// # Errors
     /// When the log cannot be read.

@@ -9,7 +9,7 @@ use crate::schema::{ColumnSchema, Key, LogicalType, ObservedColumns, SchemaChang
 use crate::settings::ChangeHandling;
 use crate::source::{Job, Name as _, Result};
 
-/// The kind of the warnings about columns that are hidden under a former name.
+/// The warning category for columns that stay hidden because a rule matches their former name.
 const HIDDEN_COLUMN: &str = "hidden column";
 
 /// One version of a table, as the database defines it.
@@ -30,7 +30,7 @@ pub struct CatalogTable<'a> {
 pub struct CatalogColumn {
     /// The id, which survives a rename and is never used again (rule R9).
     pub id: String,
-    /// The name.
+    /// The column's name.
     pub name: String,
     /// The type as the database spells it.
     pub source_type: String,

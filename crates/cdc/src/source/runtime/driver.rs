@@ -27,7 +27,8 @@ struct Barrier<E> {
     signal_ends: Vec<i64>,
 }
 
-/// Runs a source until an error, or until its only snapshot is complete.
+/// Runs a source's main loop until it fails, or until the snapshot of `snapshot.mode=initial_only`
+/// is complete.
 pub(super) async fn run<S: DatabaseSource>(mut source: S) {
     let ended = work(&mut source).await;
     let context = source.context();
@@ -75,9 +76,11 @@ pub(super) fn is_complete<S: DatabaseSource>(context: &Context<S>) -> bool {
     !context.shared().snapshot.streams() && context.jobs.is_idle()
 }
 
-/// Does the periodic work if due: signals, a checkpoint, the heartbeat and the status. It may
-/// replace or cancel a snapshot job. During a long operation, a source calls it whenever its offset
-/// covers all its records.
+/// Runs the periodic work if its interval has elapsed: signals, a checkpoint, the heartbeat and the
+/// status.
+///
+/// A signal may replace or cancel a snapshot job. During a long operation, a source should call
+/// this whenever its offset covers all its records.
 ///
 /// # Errors
 /// When the task was stopped, or the source fails.
@@ -148,9 +151,10 @@ pub fn publish_status<S: DatabaseSource>(source: &mut S) {
     source.context().publish(status);
 }
 
-/// Works on the newest barrier, a request to deliver everything committed so far, and tells the
-/// task once that is done. `open` is the barrier in progress, and `passed` the number of the last
-/// completed one.
+/// Checks whether the newest barrier is complete, and notifies the task if so. A barrier is a
+/// request to deliver every change committed so far.
+///
+/// `open` is the barrier in progress. `passed` is the number of the last completed barrier.
 async fn advance_barrier<S: DatabaseSource>(
     source: &mut S,
     open: &mut Option<Barrier<S::LogEnd>>,

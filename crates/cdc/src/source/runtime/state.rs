@@ -13,7 +13,8 @@ use crate::task::journal::{self, Journal, Mark, StoredRecords};
 
 type JobsOf<S> = Jobs<<S as super::DatabasePlugin>::Name, <S as DatabaseSource>::Cursor>;
 
-/// The state that belongs to no table. `H` has the source's own fields.
+/// The part of a source's stored state that is not specific to a table. `H` has the source's own
+/// fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Header<H> {
     /// The offset of the next record in each signal topic.
@@ -53,8 +54,10 @@ pub trait StateEntry<S: DatabaseSource>: journal::Entry<Id = EntryId<S::Name>> {
     }
 }
 
-/// The usual stored form, given the source's name, table state, cursor and header types. A value
-/// of `None` removes the entry.
+/// The standard format of an entry in the state topic. A value of `None` removes the entry.
+///
+/// `N`, `T`, `C` and `H` are the source's types for the table name, table state, snapshot cursor
+/// and header.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry<N, T, C, H> {
@@ -179,7 +182,8 @@ impl<S: DatabaseSource> State<S> {
         !self.changed.is_empty() || jobs.has_changes() || jobs.is_paused != self.header.is_paused
     }
 
-    /// Appends the records of all changes. `stored` is the sequence number in the stored offset.
+    /// Appends a state topic record for each changed entry. `stored` is the sequence number of the
+    /// last state record that the stored offset covers.
     pub(super) fn save(
         &mut self,
         jobs: &mut JobsOf<S>,

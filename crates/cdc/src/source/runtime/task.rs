@@ -1,4 +1,5 @@
-//! The task: runs a source in the background, and passes on what it produces.
+//! The source task, which runs a database source in the background and returns its records to the
+//! worker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +56,7 @@ pub(super) struct Links {
 }
 
 enum Phase {
-    /// Not started, or stopped.
+    /// The task has not started, or has stopped.
     Closed,
     Running {
         messages: mpsc::Receiver<Message>,
@@ -70,7 +71,8 @@ pub(super) struct DatabaseTask<S: DatabaseSource> {
     settings: Arc<S::Settings>,
     shared: Arc<Shared>,
     phase: Phase,
-    /// The number of the last barrier that was passed.
+    /// The number of the last completed barrier, which is a request to deliver everything committed
+    /// before it.
     passed: u64,
 }
 
@@ -154,8 +156,8 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
         Ok(Vec::new())
     }
 
-    /// Notes the last state topic record that the stored offset covers, so that the records
-    /// superseded up to there can be deleted. The database needs no confirmation.
+    /// Records which state topic records the stored offset covers, so that the records they
+    /// supersede can be deleted. Nothing is confirmed to the database.
     async fn committed(&mut self, position: &dyn Position) -> Result<()> {
         let offset = S::Offset::parse(&position.offset()).ok().flatten();
         if let Some(mark) = offset.as_ref().and_then(StoredOffset::state) {

@@ -54,9 +54,11 @@ pub trait StoredOffset: Position + Clone + PartialEq + Default + 'static {
     fn compare(&self, other: &Self) -> Option<Ordering>;
 }
 
-/// The part of a source that works without a running task: its configuration, and the answers to
-/// operators. A method that [`SourceConnector`](highwater_connector::SourceConnector) also has is
-/// documented there.
+/// The part of a database source that needs no running task, such as configuration and operator
+/// requests.
+///
+/// Methods that [`SourceConnector`](highwater_connector::SourceConnector) also has are documented
+/// in full there.
 #[async_trait]
 pub trait DatabasePlugin: Sized + 'static {
     /// The accepted values of `connector.class`, the canonical name first.
@@ -225,7 +227,7 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// When the database fails, or a change cannot be delivered.
     async fn read_changes(&mut self, wait: Duration) -> Result<()>;
 
-    /// Returns the table whose snapshot job runs next, if one is due.
+    /// Returns the table whose snapshot job should run next, or `None` if no job can run now.
     fn next_job(&mut self) -> Option<Self::Name> {
         self.context().jobs.runnable().next().map(|(name, _)| name.clone())
     }
@@ -251,8 +253,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// When the database cannot be queried.
     async fn has_passed(&mut self, end: &Self::LogEnd) -> Result<bool>;
 
-    /// Describes the reading of changes, without snapshots and warnings. It may update the
-    /// context's warnings.
+    /// Returns the status of change streaming. The runtime adds snapshot progress and warnings.
+    /// This method may update the context's warnings.
     fn status(&mut self) -> Status;
 
     /// Returns the reason that a table's job makes no progress, as the end of a sentence.
@@ -260,7 +262,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
         None
     }
 
-    /// Prepares for a record of a signal topic, which may name a new table.
+    /// Runs before a record from a signal topic is applied, so that the source can discover new
+    /// tables that the signal may name.
     ///
     /// # Errors
     /// When the database cannot be queried.
