@@ -35,9 +35,10 @@ pub(crate) fn listed(without_effect: &[WithoutEffect]) -> String {
     without_effect.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-/// The treatment of one override with its value.
+/// The worker's decision about one Kafka client override in a connector's configuration.
 enum OverrideOutcome {
-    /// The key is a worker key, or its value requests what the worker does anyway.
+    /// The override is honoured: the worker implements the setting, or already behaves as the value
+    /// requests.
     Honoured,
     WithoutEffect(&'static str),
     Refused(String),

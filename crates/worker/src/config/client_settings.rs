@@ -58,9 +58,9 @@ pub struct ClientSettings {
     pub clients: &'static [Client],
     /// The setting names. A name that ends with `.*` matches every name with that prefix.
     pub names: &'static [&'static str],
-    /// Values that match Highwater's behaviour, and are therefore always accepted.
+    /// The override values that match Highwater's behaviour. These values are always accepted.
     pub met: &'static [&'static str],
-    /// The treatment of any value that is not in `met`.
+    /// The treatment (ignore or reject) of an override whose value is not listed in `met`.
     pub fate: OverrideHandling,
     /// The explanation shown to the user: what Highwater does instead, or why the override is
     /// rejected.

@@ -9,7 +9,7 @@ use highwater_data::{Role, converter_keys, converters, idle_options};
 use crate::plugins::Properties;
 
 pub(crate) const TRANSFORMS: &str = "transforms";
-/// Key of the predicates' aliases.
+/// Configuration key that lists the aliases of a connector's predicates.
 const PREDICATES: &str = "predicates";
 
 /// Returns the key that selects the key, value or header converter.

@@ -1,4 +1,5 @@
-//! The choice of Debezium's defaults, and the path that a database source's records take.
+//! Decides whether a connector uses Debezium's default settings, and whether a database source's
+//! records pass through converters and transforms.
 
 use highwater_cdc::debezium::keys::DEFAULTS;
 use highwater_cdc::encode::JSON_CONVERTER;
@@ -42,9 +43,10 @@ pub(crate) fn is_chosen(properties: &Properties) -> bool {
     properties.contains_key(STORED) || given(properties) == Some(true)
 }
 
-/// Records in `properties` whether Debezium's defaults apply. Without an explicit
-/// `debezium.defaults`, an update keeps the choice of `stored`, and a new connector with a Debezium
-/// class name follows `by_default`.
+/// Records in `properties` whether Debezium's defaults apply.
+///
+/// An explicit `debezium.defaults` decides. Without that key, an updated connector keeps the choice
+/// in its `stored` configuration. A new connector with a Debezium class name follows `by_default`.
 pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, by_default: bool) {
     let earlier = stored.map_or(by_default && has_debezium_class(properties), is_chosen);
     match given(properties).unwrap_or(earlier) {
@@ -140,9 +142,11 @@ pub(crate) fn path(properties: &Properties) -> RecordPath {
     }
 }
 
-/// Returns the properties that are passed to the source connector itself. Of the converter
-/// settings, the source learns only whether converters are named and, if it encodes its own
-/// records, whether to write schemas.
+/// Returns the properties that are passed to the source connector itself.
+///
+/// Converter, transform and predicate options are removed, except the converters' `schemas.enable`.
+/// A configured key or value converter is replaced by the JSON converter, so the source learns only
+/// that a converter is set.
 pub(crate) fn of_source(properties: &Properties) -> Properties {
     let mut own = without_parts(properties);
     for key in [Role::Key, Role::Value].map(converter_key) {

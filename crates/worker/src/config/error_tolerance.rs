@@ -55,11 +55,13 @@ pub(crate) enum ToleranceDecision {
 pub(crate) struct ErrorTolerance {
     /// True if `errors.tolerance` is `all`.
     pub(crate) skips: bool,
-    /// `errors.retry.timeout` and `errors.retry.delay.max.ms`.
+    /// The retry limits for a failed operation, from `errors.retry.timeout` and
+    /// `errors.retry.delay.max.ms`.
     pub(crate) retry: RetryPolicy,
-    /// `errors.log.enable`.
+    /// Whether failed records are logged (`errors.log.enable`).
     pub(crate) logs: bool,
-    /// `errors.log.include.messages`: the log line includes the record's location.
+    /// Whether the log line for a failed record includes the record's location
+    /// (`errors.log.include.messages`).
     pub(crate) logs_records: bool,
 }
 

@@ -41,8 +41,8 @@ pub(crate) const TOLERANCE: &str = "errors.tolerance";
 pub(crate) const LOG: &str = "errors.log.enable";
 pub(crate) const LOG_RECORDS: &str = "errors.log.include.messages";
 
-/// Keys of the default topic group, which applies to topics that match no other group. See
-/// `topic_creation`.
+/// Key of the partition count in the default topic group, which applies to topics that match no
+/// other group. See `topic_creation`.
 const TABLE_PARTITIONS: &str = "topic.creation.default.partitions";
 const TABLE_REPLICATION: &str = "topic.creation.default.replication.factor";
 const TABLE_CLEANUP: &str = "topic.creation.default.cleanup.policy";
@@ -225,7 +225,8 @@ const SENDING_KEYS: &[ConfigKey] = &[
     ),
 ];
 
-/// Keys for exactly-once transactions, which the worker's own setting must enable.
+/// Configuration keys for exactly-once transactions. They take effect only if exactly-once support
+/// is enabled on the worker.
 const TRANSACTION_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         EXACTLY_ONCE,

@@ -61,7 +61,8 @@ fn written(topics: &Topics) -> impl Iterator<Item = &String> {
     prefix.into_iter().chain(topics.routing.named()).chain(beside(topics))
 }
 
-/// Returns the names of a source's auxiliary topics: its schema topic and its side topics.
+/// Returns the names of the topics that a source uses besides its record topics: the schema topic
+/// and any side topics.
 fn beside(topics: &Topics) -> impl Iterator<Item = &String> {
     topics.schema.iter().chain(topics.side.iter().map(|side| &side.name))
 }

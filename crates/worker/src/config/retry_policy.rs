@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use highwater_net::Backoff;
 
-/// First delay; each attempt doubles it (KIP-298).
+/// Delay before the first retry. The delay doubles with each attempt (KIP-298).
 const FIRST: Duration = Duration::from_millis(300);
 
-/// Kafka Connect's retry delays (KIP-298): 300 ms, doubled for each attempt, and random below
-/// the cap after they exceed it.
+/// The retry backoff of Kafka Connect (KIP-298). The delay starts at 300 ms and doubles with each
+/// attempt. Once it would exceed `cap`, a random delay below `cap` is used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RetryPolicy {
     /// Maximum delay.

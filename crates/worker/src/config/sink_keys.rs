@@ -165,11 +165,11 @@ const FETCH_KEYS: &[ConfigKey] = &[
 /// The `errors.deadletterqueue.` settings of a sink or a source.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DeadLetterSettings {
-    /// `topic.name`.
+    /// Name of the dead-letter topic (`errors.deadletterqueue.topic.name`).
     pub(crate) topic: String,
-    /// `topic.replication.factor`.
+    /// Replication factor with which the dead-letter topic is created.
     pub(crate) replication: i16,
-    /// `context.headers.enable`.
+    /// Whether dead letters have headers that describe the error (`context.headers.enable`).
     pub(crate) headers: bool,
 }
 

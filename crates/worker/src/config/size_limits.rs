@@ -9,19 +9,20 @@ use crate::plugins::Properties;
 /// The largest request that the embedded log accepts, and the largest response that the client reads.
 pub(crate) const MAX_REQUEST_BYTES: usize = 100 << 20;
 
-/// The largest record that fits into such a request, with room for a dead letter's headers.
+/// Size of the largest record that fits into a request of [`MAX_REQUEST_BYTES`], with room for a
+/// dead letter's headers.
 pub(crate) const MAX_RECORD_BYTES: usize = MAX_REQUEST_BYTES - (128 << 10);
 
 const MAX_KEYS: usize = 10_000;
 
-/// The syntax of a list with more patterns than this is checked before the list is compiled.
+/// Number of patterns above which a pattern list is checked for syntax errors before it is
+/// compiled.
 const LONG_LIST: usize = 1000;
 
-/// The number of problems that a response lists.
+/// Maximum number of configuration errors that a response lists.
 const MAX_PROBLEMS: usize = 100;
 
-/// Maximum number of characters of a key that a problem shows. The next constant limits the
-/// message.
+/// Maximum number of characters of a configuration key that a validation error shows.
 const KEY_CHARS: usize = 300;
 const MESSAGE_CHARS: usize = 4000;
 
@@ -55,8 +56,10 @@ pub(crate) fn check_long_lists(properties: &Properties) -> Result<(), Vec<Proble
     Ok(())
 }
 
-/// Rejects new size limits that the log cannot honour. A limit that is already stored is lowered when
-/// it is used, so that its connector still starts and can be changed.
+/// Rejects a newly submitted record size limit above [`MAX_REQUEST_BYTES`].
+///
+/// A limit that is unchanged from the `stored` configuration is accepted, and is lowered when it is
+/// used. The connector can therefore still start and be updated.
 pub(crate) fn check_record_limits(
     properties: &Properties,
     stored: Option<&Properties>,

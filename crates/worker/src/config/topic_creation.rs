@@ -22,7 +22,7 @@ const PARTITIONS: &str = "partitions";
 const REPLICATION: &str = "replication.factor";
 const INCLUDE: &str = "include";
 const EXCLUDE: &str = "exclude";
-/// Group options that are not topic configuration.
+/// The options of a `topic.creation.` group that are not Kafka topic settings.
 const OWN: [&str; 4] = [PARTITIONS, REPLICATION, INCLUDE, EXCLUDE];
 
 /// Maximum number of groups per connector.

@@ -49,12 +49,13 @@ pub enum ExactlyOnceSupport {
     /// At-least-once delivery.
     #[default]
     Disabled,
-    /// At-least-once delivery, but a connector's previous tasks are still fenced. Other workers of
-    /// the group that have already enabled exactly-once rely on that.
+    /// Sources deliver at least once, but a connector's previous tasks are still fenced. Other
+    /// workers of the group that have already enabled exactly-once rely on that fencing.
     Preparing,
     /// Records and offsets are written in one transaction.
     Enabled,
-    /// Like `Enabled`, but a connector that cannot resume exactly where it stopped is rejected.
+    /// Records and offsets are written in one transaction. A connector that cannot resume exactly
+    /// where it stopped is rejected.
     Required,
 }
 

@@ -9,7 +9,8 @@ use super::document::{self, Entry};
 use crate::config::keys;
 use crate::storage::TargetState;
 
-/// The members that `GET /connectors/NAME` adds to a definition.
+/// The JSON members that the response of `GET /connectors/NAME` has in addition to a connector's
+/// definition.
 const REPORTED: [&str; 2] = ["tasks", "type"];
 
 /// The connector that a file defines.
@@ -17,7 +18,7 @@ const REPORTED: [&str; 2] = ["tasks", "type"];
 pub struct Declaration {
     /// The connector's name.
     pub name: String,
-    /// Its configuration.
+    /// The connector's configuration properties.
     pub properties: BTreeMap<String, String>,
     /// Warnings about lines that were parsed as Kafka Connect parses them, but may have been meant
     /// otherwise.
@@ -27,11 +28,14 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// Reads a file's text. Its extension or else its first line decides the format. `unnamed` is
-    /// the connector's name if the text has none.
+    /// Parses the text of a connector file. `unnamed` is the connector's name if the text has none.
+    ///
+    /// The file's extension determines the format. With an unknown extension, the format is
+    /// detected from the text.
     ///
     /// # Errors
-    /// The cause, with the line and the key where they are known. It never quotes a value.
+    /// Returns the cause, with the line and the key where they are known. The message never quotes
+    /// a value.
     pub fn read(file: &Path, text: &str, unnamed: &str) -> Result<Self, String> {
         let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         Format::of(&name).unwrap_or_else(|| Format::detect(text)).parse(text, unnamed)

@@ -17,8 +17,8 @@ pub(crate) enum Change {
     Put(Declaration, Mark),
     /// Delete a connector whose file was removed.
     Delete(String),
-    /// Stop recording a connector as managed by a file. Applies if no file defines the connector
-    /// any more, and it was created elsewhere or is already deleted.
+    /// Remove the record that a file manages this connector. Used when no file defines the
+    /// connector any more, and the connector was created elsewhere or is already deleted.
     Release(String),
 }
 

@@ -12,11 +12,11 @@ use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span};
 const MAX_DEPTH: usize = 8;
 const MAX_KEY_BYTES: usize = 1024;
 
-/// A value with the path that leads to it.
+/// One value of a connector file, with its line number and the path of keys that leads to it.
 pub(super) struct Entry {
     pub(super) line: usize,
     pub(super) path: Vec<String>,
-    /// The text, or why the value cannot be a setting.
+    /// The value as text, or the reason why the value cannot be used as a setting.
     pub(super) value: Result<String, &'static str>,
     pub(super) lost_backslash: bool,
 }

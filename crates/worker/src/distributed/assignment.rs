@@ -52,13 +52,17 @@ pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Assignments) -> Assignme
 
 struct Balance {
     shares: Assignments,
-    /// Work that must stop on its current owner first, with the member that is to receive it.
+    /// The connectors and tasks that must stop on their current worker before they move, each with
+    /// the member that is to receive it.
     leaving: BTreeMap<Work, String>,
 }
 
 impl Balance {
-    /// Keeps wanted work where it runs. Work that two members run at once, because one was
-    /// disconnected for too long, is revoked from both.
+    /// Creates the initial assignment, in which each wanted connector and task stays on its current
+    /// member.
+    ///
+    /// Two members can run the same work if one was disconnected for too long. Such work is revoked
+    /// from both members.
     fn of(wanted: &BTreeSet<Work>, running: &Assignments) -> Self {
         let mut owners: BTreeMap<&Work, usize> = BTreeMap::new();
         for work in running.values().flatten() {
@@ -85,8 +89,11 @@ impl Balance {
         has + coming
     }
 
-    /// Assigns work to the member with the least work of that kind. Ties go to the member with the
-    /// least of that connector, then the least overall.
+    /// Assigns a task to the member with the fewest tasks, or a connector to the member with the
+    /// fewest connectors.
+    ///
+    /// A tie goes to the member with the least work of the same connector, and then to the member
+    /// with the least work overall.
     fn give(&mut self, work: Work) {
         let least = self.shares.keys().min_by_key(|member| {
             (

@@ -24,7 +24,7 @@ pub(crate) const PROTOCOL: &str = "highwater-1";
 pub(crate) struct Peer {
     /// The worker ID shown in statuses.
     pub(crate) id: String,
-    /// The URL at which other workers reach its REST API.
+    /// The URL at which other workers reach this worker's REST API.
     pub(crate) url: String,
 }
 

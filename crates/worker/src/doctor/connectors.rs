@@ -119,9 +119,11 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     findings.into_iter().map(|finding| finding.of(&name)).collect()
 }
 
-/// Merges the findings from the status (`said`) with those from checking the source (`asked`). A
-/// retried error is replaced by a source finding with the same code. An error that stopped a task
-/// is replaced only if the message is also identical.
+/// Merges the findings from a connector's status (`said`) with those from checking its source
+/// (`asked`).
+///
+/// A source finding replaces a status finding with the same code. If the status finding has the
+/// severity `Error`, the messages must also be identical.
 fn joined(said: Vec<Finding>, asked: Vec<Finding>) -> Vec<Finding> {
     let is_same = |said: &Finding, asked: &Finding| {
         asked.code == said.code && (said.severity != Severity::Error || asked.what == said.what)

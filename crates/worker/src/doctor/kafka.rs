@@ -22,8 +22,8 @@ const REPLICAS: usize = 3;
 /// The `min.insync.replicas` at which losing one broker loses no acknowledged write.
 const IN_SYNC: i64 = 2;
 
-/// Clock skew in milliseconds above which a warning is reported. An acknowledgement takes less
-/// time.
+/// Milliseconds by which a broker's clock may be ahead of the local clock before a warning is
+/// reported. An acknowledgement takes less time than this limit.
 const CLOCK_AHEAD: i64 = 2_000;
 const CLOCK_BEHIND: i64 = 30_000;
 

@@ -1,4 +1,5 @@
-//! The finding for tables whose consumers have a wrong copy.
+//! The doctor's finding for stale tables: source tables whose downstream copies no longer match the
+//! source.
 
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, Finding, Severity, StaleTable};
@@ -10,8 +11,8 @@ use crate::status::State;
 /// Maximum number of tables listed in the finding.
 const NAMED: usize = 10;
 
-/// Reports a connector's stale tables. A task that does not run here is represented by its stored
-/// snapshot report.
+/// Reports a connector's stale tables. If no local task is running or lists any, they are read from
+/// the source's snapshot report.
 pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
     let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
     let is_running = tasks.values().any(|task| task.state == State::Running);

@@ -28,13 +28,15 @@ impl Herder {
         Ok(redactor.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
     }
 
-    /// Runs an operator action. An action that moves the offset is validated before the connector
-    /// is stopped, so that a rejection leaves it running. It is validated again with the offset at
+    /// Runs an operator action on a source connector.
+    ///
+    /// An action that moves the offset is validated before the connector is stopped, so that a
+    /// rejection leaves the connector running. The action is validated again with the offset at
     /// which the connector stopped. The connector then stays stopped.
     ///
     /// # Errors
-    /// The connector or action does not exist, the source rejects it or is unreachable, or the log
-    /// fails.
+    /// The connector or action does not exist, the source rejects the action or is unreachable, or
+    /// the log fails.
     pub(crate) async fn order(
         &self,
         name: &str,

@@ -11,37 +11,45 @@ use super::{Herder, Refusal};
 use crate::status::{BarrierEnd, NOT_RUNNING, State, Status, Ticket};
 use crate::storage::TargetState;
 
-/// The longest wait of one request. It is short, so that proxies and a shutdown do not cut it off.
+/// Maximum time that one HTTP request waits for a source to catch up. The time is short, so that a
+/// proxy or a shutdown does not interrupt the request.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The interval at which a waiting request checks that the task can still answer.
+/// Interval at which a request that waits for a source to catch up checks whether the connector was
+/// paused, stopped or has failed.
 const STATE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The end of a trail at a barrier.
+/// The name and end offset of a source's trail (its single change topic), once the source has
+/// written all changes committed before a barrier request.
 pub(crate) struct TrailEnd {
     pub(crate) topic: String,
     pub(crate) offset: i64,
 }
 
-/// The state of a barrier at the end of one request.
+/// The response to a barrier request: whether the source has written all changes that were
+/// committed before the request.
 pub(crate) enum BarrierState {
     Reached {
-        /// `None` for a source that writes no trail.
+        /// The end of the source's trail (its single change topic). `None` if the source writes no
+        /// trail.
         trail: Option<TrailEnd>,
         stale_tables: Vec<StaleTable>,
     },
     Waiting {
-        /// `None` while the task is not on this worker.
+        /// The ticket with which the caller can continue to wait. `None` while the task is not on
+        /// this worker.
         ticket: Option<Ticket>,
         activity: String,
     },
 }
 
 impl Herder {
-    /// Requests a barrier, or continues to wait for that of `ticket`.
+    /// Waits briefly until a source has written all changes committed before the request (a
+    /// barrier). With a `ticket`, continues to wait for that earlier request.
     ///
     /// # Errors
-    /// The connector does not exist, has no barriers, is paused or stopped, or has failed.
+    /// The connector does not exist, does not support barriers, is paused or stopped, or has
+    /// failed.
     pub(crate) async fn barrier(
         &self,
         name: &str,
@@ -71,7 +79,8 @@ impl Herder {
         }
     }
 
-    /// Returns the routing of a source that is meant to run and has one reader.
+    /// Returns the topic routing of a source connector. Fails if the connector is paused or
+    /// stopped, or does not read exactly one source partition.
     fn barrier_routing(&self, name: &str) -> Result<Routing, Refusal> {
         self.properties(name)?;
         let plan = self.plan(name).map_err(Refusal::Invalid)?;
@@ -86,7 +95,8 @@ impl Herder {
         Err(rejected(NOT_RUNNING, what, remedy))
     }
 
-    /// Returns the status of a connector's task, if it is on this worker. A failure is an error.
+    /// Returns the status of a connector's first task, if the task is on this worker. Returns an
+    /// error if the task or the connector has failed.
     fn barrier_task(&self, name: &str) -> Result<Option<Status>, Refusal> {
         let Some((connector, mut tasks)) = self.runners.statuses(name).0 else { return Ok(None) };
         let task = tasks.remove(&0);

@@ -25,8 +25,8 @@ use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records}
 /// Time beyond the drain timeout that a request waits for a connector to stop.
 const END_GRACE: Duration = Duration::from_secs(10);
 
-/// Maximum time to wait for a connector to stop. The source query that follows must still fit into
-/// the 90 s timeout of Highwater's own client.
+/// Maximum time that a request waits for a connector to stop. This wait and a subsequent query of
+/// the source must together fit into the 90 s timeout of Highwater's REST client.
 const LONGEST_END: Duration = Duration::from_secs(50);
 
 /// Whether a configuration created a connector or updated one.
@@ -77,7 +77,7 @@ impl Herder {
     /// Changes some keys of a connector's configuration; `None` removes a key (KIP-477).
     ///
     /// # Errors
-    /// Not found, invalid, or the log fails.
+    /// The connector does not exist, the configuration is invalid, or the log fails.
     pub(crate) async fn patch_config(
         &self,
         name: &str,
@@ -98,8 +98,11 @@ impl Herder {
         self.put(name, target, admitted).await
     }
 
-    /// Creates or updates a connector from its file. The connector is first recorded as managed by
-    /// the file, so that a crash in between leaves no connector that the folder would never delete.
+    /// Creates or updates a connector from its file.
+    ///
+    /// The connector is recorded as managed by the file before its configuration is written.
+    /// Otherwise a crash between the two writes would leave a connector that is not deleted with
+    /// its file.
     ///
     /// # Errors
     /// The configuration is invalid, or the log fails.
@@ -148,7 +151,7 @@ impl Herder {
     /// tasks have stopped.
     ///
     /// # Errors
-    /// Not found, or the log fails.
+    /// The connector does not exist, or the log fails.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Refusal> {
         let turn = self.turn().await?;
         self.properties(name)?;
@@ -178,7 +181,7 @@ impl Herder {
     /// stopped, so that the offsets can be changed next.
     ///
     /// # Errors
-    /// Not found, or the log fails.
+    /// The connector does not exist, or the log fails.
     pub(crate) async fn set_target(&self, name: &str, target: TargetState) -> Result<(), Refusal> {
         let turn = self.turn().await?;
         let unknown = || Refusal::NotFound(format!("Unknown connector {name}"));
@@ -204,12 +207,12 @@ impl Herder {
         }
     }
 
-    /// Stops a connector and releases the resources that its source holds for it. Returns a
-    /// description of what was released.
+    /// Stops a connector and releases its resources in the source system, such as a replication
+    /// slot. Returns a description of the released resources.
     ///
     /// # Errors
-    /// Not found, or the source rejects the request or is unreachable. In the latter cases the
-    /// connector stays stopped.
+    /// The connector does not exist, or the source rejects the request or is unreachable. After a
+    /// source error, the connector stays stopped.
     pub(crate) async fn release(&self, name: &str) -> Result<Option<String>, Refusal> {
         self.set_target(name, TargetState::Stopped).await?;
         let _turn = self.turn().await?;
@@ -296,7 +299,7 @@ impl Herder {
     /// Restarts a connector and, if requested, its tasks. Each task is drained first.
     ///
     /// # Errors
-    /// Not found, or the log fails.
+    /// The connector does not exist, or the log fails.
     pub(crate) async fn restart(&self, name: &str, restart: Restart) -> Result<(), Refusal> {
         let _turn = self.turn().await?;
         self.known(name)?;
@@ -310,7 +313,7 @@ impl Herder {
     /// Drains and restarts a task that runs on this worker.
     ///
     /// # Errors
-    /// Not found, or the task is being moved between workers.
+    /// The connector or task does not exist, or the task is being moved between workers.
     pub(crate) fn restart_task(&self, name: &str, id: u32) -> Result<(), Refusal> {
         self.known(name)?;
         let is_here = self.runners.restart(name, |task, _| task == id);

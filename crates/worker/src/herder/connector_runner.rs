@@ -289,9 +289,10 @@ impl ConnectorRunner {
         }
     }
 
-    /// Fences the connector's previous tasks, even if none runs here, and waits until the desired
-    /// state changes. A worker in `preparing` mode does this for workers that already write in
-    /// transactions.
+    /// Fences the connector's previous tasks, and waits until the desired state changes.
+    ///
+    /// The tasks are fenced even if no task runs on this worker. A worker in `preparing` mode
+    /// fences on behalf of workers that already write in transactions.
     async fn fence_or_change(&mut self, plan: &Plan) {
         let is_source = plan.tasks.first().and_then(TaskPlan::source).is_some();
         let support = self.shared.worker.exactly_once;

@@ -41,7 +41,7 @@ pub(crate) enum Refusal {
         connector: String,
         /// The consumer group.
         group: String,
-        /// Some of the members.
+        /// A list of some of the consumer group's active members, for the error message.
         members: String,
         /// The session timeout, after which an unresponsive member is removed.
         session: Duration,
@@ -52,21 +52,21 @@ pub(crate) enum Refusal {
     Rebalancing(String),
     /// 409: the worker that must handle the request is unreachable.
     Unreached {
-        /// That worker's URL.
+        /// The URL of the unreachable worker.
         url: String,
         /// The connection error.
         why: String,
     },
     /// 421: the caller's login cannot be forwarded to the worker that must handle the request.
     CallerUnknownThere {
-        /// That worker's URL.
+        /// The URL of the worker that must handle the request.
         url: String,
         /// The caller's name.
         caller: String,
     },
     /// 500: the TLS handshake with the worker that must handle the request failed.
     Untrusted {
-        /// That worker's URL.
+        /// The URL of the worker with which the TLS handshake failed.
         url: String,
         /// The TLS error.
         why: String,
@@ -81,7 +81,7 @@ pub(crate) enum Refusal {
     Unread(KafkaError),
     /// 500: a part of the worker panicked, or the request timed out.
     Broken(String),
-    /// Any other status, with its own text.
+    /// An error with any other HTTP status code, and its message.
     Http(StatusCode, String),
 }
 

@@ -24,7 +24,8 @@ use crate::distributed::{
     protocol,
 };
 
-/// Interval at which the worker tells its group member that it is still alive.
+/// Interval at which a busy worker signals to its Kafka group client (`Member`) that the worker is
+/// still alive.
 const HEAR: Duration = Duration::from_secs(1);
 
 /// Delay before rejoining after group membership failed.
@@ -68,7 +69,7 @@ pub(crate) struct Joined {
     life: JoinHandle<Option<Member>>,
 }
 
-/// Reports the failure of the first attempt to join.
+/// The channel that reports the error if the first attempt to join the worker group fails.
 type First = oneshot::Sender<KafkaError>;
 
 impl Herder {
@@ -187,7 +188,8 @@ impl Herder {
         self.close_journals().await;
     }
 
-    /// Closes the writers of state records and active topics, which hold an expired lease.
+    /// Closes the Kafka writers for state records and active topics. They can no longer write,
+    /// because their group membership lease has expired.
     async fn close_journals(&self) {
         self.shared.journal.close().await;
         self.shared.active_topics.close().await;
@@ -289,7 +291,7 @@ async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
 struct AssignmentProtocol {
     herder: Weak<Herder>,
     peer: Peer,
-    /// All work as of the last assignment.
+    /// The connectors and tasks that had to be assigned at the last rebalance.
     wanted: BTreeSet<Work>,
 }
 

@@ -75,7 +75,8 @@ pub(crate) struct Herder {
     config_tail: tokio::sync::Mutex<Replay>,
     /// The effects of configuration records that have been read but not yet applied, in log order.
     pending_effects: Mutex<VecDeque<Effect>>,
-    /// Held while effects are applied. Other callers can keep reading the topic meanwhile.
+    /// Lock that is held while configuration changes are applied. The lock does not block reading
+    /// the configuration topic.
     acting: tokio::sync::Mutex<()>,
     status_tail: tokio::sync::Mutex<Replay>,
     followers: Mutex<Vec<AbortHandle>>,
@@ -142,7 +143,7 @@ impl Herder {
     /// Returns a connector's properties.
     ///
     /// # Errors
-    /// Not found.
+    /// The connector does not exist.
     pub(crate) fn properties(&self, name: &str) -> Result<Properties, Refusal> {
         let properties = self.configs().properties(name).cloned();
         properties.ok_or_else(|| Refusal::NotFound(format!("Connector {name} not found")))
@@ -170,8 +171,8 @@ impl Herder {
         task_plan::within_time(name, properties, stored, &self.plugins, &self.config).await
     }
 
-    /// Plans a connector's stored configuration, unless the cached plan is current. The leader's
-    /// division into tasks applies on all workers.
+    /// Builds the plan for a connector's stored configuration, unless the cached plan is current.
+    /// Every worker uses the task configurations that the leader stored.
     pub(crate) async fn replan(&self, name: &str) {
         let Some(given) = self.given(name) else { return };
         if !self.plans.fits(name, given.revision, &given.tasks) {
@@ -215,7 +216,7 @@ impl Herder {
     /// Returns a connector's status, as far as this worker knows it.
     ///
     /// # Errors
-    /// Not found.
+    /// The connector does not exist.
     pub(crate) fn status(&self, name: &str) -> Result<ConnectorStatus, Refusal> {
         let whole = Work::Connector(name.to_owned());
         let (own, assignment) = self.runners.statuses(name);

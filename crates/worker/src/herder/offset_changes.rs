@@ -14,7 +14,8 @@ use crate::status::State;
 use crate::storage::{PartitionMove, StoredOffset, TargetState, offset_store};
 use crate::task::Shared;
 
-/// One entry of a request: an offset to store, or `None` to reset.
+/// One entry of a request to change offsets: a partition and its new offset. An offset of `None`
+/// resets the partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     pub(crate) partition: SourcePartition,
@@ -24,7 +25,8 @@ pub(crate) struct Wanted {
 /// The options and audit details of an offset change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OffsetChangeOptions {
-    /// Whether changes may be skipped. `None` leaves that to the source.
+    /// Whether the new offset may skip changes that were not delivered. With `None`, the source
+    /// connector decides.
     pub(crate) allow_skip: Option<bool>,
     /// The operator's reason, stored with the offset.
     pub(crate) reason: String,
@@ -39,7 +41,7 @@ impl Herder {
     /// configurations.
     ///
     /// # Errors
-    /// Not found, or the log fails.
+    /// The connector does not exist, or the log fails.
     pub(crate) async fn offsets(&self, name: &str) -> Result<Vec<StoredOffset>, Refusal> {
         let properties = self.properties(name)?;
         if let Some(pipeline) = self.plan(name).ok().as_deref().and_then(Plan::sink) {
@@ -167,7 +169,8 @@ impl Herder {
         self.write_offsets(plan, changes, terms).await
     }
 
-    /// Stores a source's offsets. The history's record goes first, so that no move is unrecorded.
+    /// Stores a source's changed offsets. The change is written to the history first, so that the
+    /// history has every offset move.
     pub(super) async fn write_offsets(
         &self,
         plan: &Plan,
@@ -184,7 +187,8 @@ impl Herder {
         self.shared.journal.write(records).await.map_err(Refusal::Log)
     }
 
-    /// Returns the change of one entry, after the source has accepted it.
+    /// Validates one requested offset change with the source connector, and returns the partition
+    /// with its old and new offsets.
     async fn edit(
         &self,
         plan: &Plan,
@@ -236,8 +240,11 @@ impl Herder {
     }
 }
 
-/// Completes a partial partition if its fields match exactly one of the connector's partitions.
-/// Users cannot know a fingerprint before an offset is stored under it.
+/// Returns the connector's source partition that has all the fields in `named`. Returns `named`
+/// itself unless exactly one partition matches.
+///
+/// Users may omit fields, because they cannot know a partition's fingerprint before an offset is
+/// stored for that partition.
 fn completed(plan: &Plan, named: SourcePartition) -> SourcePartition {
     let mut readers = plan.readers();
     readers

@@ -21,7 +21,7 @@ pub(super) const TOPIC: &str = "kafka_topic";
 pub(super) const PARTITION: &str = "kafka_partition";
 pub(super) const OFFSET: &str = "kafka_offset";
 
-/// Offsets to store; `None` removes one.
+/// The requested consumer group offset of each partition. `None` deletes the partition's offset.
 type Wishes = BTreeMap<TopicPartition, Option<i64>>;
 
 impl Herder {
@@ -92,7 +92,8 @@ impl Herder {
         self.shared.journal.write(record).await.map_err(Refusal::Log)
     }
 
-    /// Returns the history record, which is written once the group has accepted the change.
+    /// Builds the history record for a change of a sink's offsets. The caller writes the record
+    /// after the consumer group's offsets have been changed.
     async fn sink_history_record(
         &self,
         pipeline: &Arc<SinkPipeline>,

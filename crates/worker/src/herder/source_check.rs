@@ -15,11 +15,14 @@ use crate::plugins::silent;
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Herder {
-    /// Returns the findings of each of the plan's readers. The plan need not be a stored connector's.
-    /// If the connector `has_failed`, sources that would only repeat that error are not asked.
+    /// Runs the source connector's checks for each source partition in `plan`, and returns the
+    /// findings. The plan need not belong to a stored connector.
+    ///
+    /// If `has_failed` is true, skips the sources whose checks would only repeat the connector's
+    /// error.
     ///
     /// # Errors
-    /// If a stored offset cannot be read.
+    /// A stored offset cannot be read.
     pub(crate) async fn check_source(
         &self,
         plan: &Plan,

@@ -77,7 +77,8 @@ impl Herder {
         self.config_tail.lock().await.catch_up(&mut each).await
     }
 
-    /// Applies the queued effects. An effect that hangs does not block reading the topic.
+    /// Applies the configuration changes that have been read and queued. A change that hangs does
+    /// not block reading the configuration topic.
     pub(crate) async fn act(&self) {
         let _acting = self.acting.lock().await;
         let effects: Vec<Effect> = self.pending_effects.lock().iter().cloned().collect();
@@ -229,7 +230,8 @@ async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<Loca
     }
 }
 
-/// Applies queued effects in its own task, so that reading the topic is never blocked.
+/// Applies queued configuration changes. Runs as a separate async task, so that reading the
+/// configuration topic is never blocked.
 async fn do_what_is_read(herder: Weak<Herder>, mut configs: watch::Receiver<ConfigState>) {
     while configs.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };

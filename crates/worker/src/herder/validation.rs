@@ -12,7 +12,8 @@ use crate::plan::{Plan, Planned};
 use crate::plugins::Properties;
 use crate::storage::StoredOffset;
 
-/// Maximum number of validations of a configuration whose connector keeps changing concurrently.
+/// Maximum number of attempts to validate a configuration. A validation is repeated if another
+/// request changes the connector meanwhile.
 const ATTEMPTS: usize = 10;
 
 /// A validated configuration, with the lock under which it must be stored.
@@ -88,9 +89,9 @@ impl Herder {
         Ok(plan)
     }
 
-    /// Rejects a change of `debezium.defaults` once an offset is stored, because it changes the
-    /// record format. An offset that no task of this server stored is Kafka Connect's, so the
-    /// choice is still open.
+    /// Rejects a change of `debezium.defaults` once a task has stored an offset, because the
+    /// setting changes the record format. An offset inherited from Kafka Connect does not prevent
+    /// the change.
     async fn check_format(
         &self,
         plan: &Plan,

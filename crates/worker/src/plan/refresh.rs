@@ -67,8 +67,8 @@ impl SinkPipeline {
     }
 }
 
-/// Returns the new pipeline, or the old one if there is none. Fails if `leads_to` differs between
-/// them.
+/// Returns the `new` pipeline, or `old` if `new` is `None`. Fails if the two pipelines use
+/// different sources, sinks or topics, which `leads_to` extracts for the comparison.
 fn unmoved<T, U: PartialEq>(
     old: &Arc<T>,
     new: Option<T>,
@@ -82,8 +82,11 @@ fn unmoved<T, U: PartialEq>(
     }
 }
 
-/// Runs `plan` again, or returns `None` if the configuration has no references. Reading files can
-/// block indefinitely, so it runs on a validation thread with a timeout.
+/// Calls `plan` to rebuild a pipeline with the current secrets. Returns `None` if the configuration
+/// has no secret references.
+///
+/// Reading a secret's file can block indefinitely, so `plan` runs on a validation thread with a
+/// timeout.
 async fn renewed<T: Send + 'static>(
     given: &Properties,
     worker: &WorkerConfig,
@@ -113,7 +116,8 @@ async fn renewed<T: Send + 'static>(
     }
 }
 
-/// Returns a retriable error, because the secret's file may be in the middle of being replaced.
+/// Returns the error for secret references that cannot be resolved. The error is retriable, because
+/// a secret's file may be in the middle of being replaced.
 fn unavailable(problems: &[Problem]) -> ConnectorError {
     let what = format!("a secret is unavailable: {}", listed(problems));
     ConnectorError {

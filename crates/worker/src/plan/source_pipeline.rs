@@ -38,7 +38,8 @@ pub(crate) struct SourcePipeline {
     pub(crate) dead_letters: Option<DeadLetterSettings>,
     /// The rows that an operator has allowed the source to skip.
     pub(crate) skips: SkipList,
-    /// One pipeline per source partition, if the task has several. They run instead of this one.
+    /// One pipeline for each source partition, if the task reads several partitions. The task then
+    /// runs these pipelines instead of the enclosing one.
     pub(crate) several: Vec<Arc<Self>>,
 }
 

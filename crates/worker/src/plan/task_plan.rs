@@ -83,7 +83,7 @@ impl TaskPlan {
         }
     }
 
-    /// Returns true if both refer to the same pipeline instance.
+    /// Returns true if `self` and `other` refer to the same pipeline instance.
     pub(crate) fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Source(one), Self::Source(other)) => Arc::ptr_eq(one, other),

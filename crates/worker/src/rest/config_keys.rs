@@ -73,9 +73,8 @@ pub(crate) fn of_config(
     all
 }
 
-/// Maximum number of client overrides, of transforms and of predicates whose keys are described.
-/// Each adds about 1 kB to the response, whatever its size in the request. The next constant limits
-/// the length of their names.
+/// Maximum number of client overrides, of transforms and of predicates that a validation response
+/// describes. Each one adds about 1 kB to the response, however small it is in the request.
 const MAX_DESCRIBED: usize = 100;
 const MAX_NAME_BYTES: usize = 255;
 

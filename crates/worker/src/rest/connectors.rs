@@ -1,4 +1,4 @@
-//! `/connectors` and below it, except offsets.
+//! Handlers for the REST paths under `/connectors`, except those for offsets.
 
 use std::ops::RangeToInclusive;
 

@@ -24,7 +24,8 @@ pub(crate) struct KeyDefinition {
     /// The recommended values. For a class key, all available classes.
     recommended: Vec<String>,
     visible: bool,
-    /// The value shown if the key is not set, although it is not reported as the default.
+    /// The value that a validation response shows if the key is not set. This value is not reported
+    /// as the key's default.
     implied: Option<String>,
 }
 

@@ -41,8 +41,8 @@ impl ResourceKind {
 const REBALANCING_REMEDY: &str =
     "retry the request in a few seconds; if the error persists, GET /health reports the cause";
 
-/// The `kept` field (which data is preserved) of the error for a request that was rejected before
-/// any change.
+/// Value of an error's `kept` field, which tells the user what data is preserved, for a request
+/// that was rejected before any change.
 const UNCHANGED: &str = "everything: nothing was changed";
 
 impl Refusal {

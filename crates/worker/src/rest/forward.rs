@@ -53,7 +53,7 @@ enum ForwardTarget {
     Here,
     /// The worker at this URL.
     There(String),
-    /// No worker, because the leader is currently unknown.
+    /// No worker can handle the request, because the group's leader is currently unknown.
     Nobody,
 }
 
@@ -132,8 +132,11 @@ fn next_query(uri: &Uri) -> Option<String> {
     Some(others.into_iter().chain([own.as_str()]).collect::<Vec<_>>().join("&"))
 }
 
-/// Returns the on-behalf-of header for a request without an `Authorization` header. An anonymous
-/// request gets an empty name, so that it does not run as this worker.
+/// Returns the value of the [`ON_BEHALF_OF`] header for forwarding a request that has no
+/// `Authorization` header.
+///
+/// An anonymous request gets an empty user name, so that it does not run with this worker's
+/// permissions.
 fn on_behalf(url: &str, tls: &ClientTls, parts: &Parts) -> Result<Option<HeaderValue>, Refusal> {
     if parts.headers.contains_key(header::AUTHORIZATION) {
         return Ok(None);
@@ -165,9 +168,10 @@ async fn bring(url: &str, tls: &ClientTls, parts: Parts, body: Body) -> Result<R
     send(url, tls, &format!("{}?{query}", literal_path(parts.uri.path())?), request).await
 }
 
-/// Escapes backslashes in a path to forward, and rejects the segments `.` and `..`. The HTTP client
-/// would read a backslash as a slash and remove those segments however they are encoded, and so
-/// could address another connector.
+/// Escapes backslashes in the path of a forwarded request, and rejects the segments `.` and `..`.
+///
+/// The HTTP client reads a backslash as a slash, and removes dot segments however they are encoded.
+/// The forwarded request could then address another connector.
 fn literal_path(path: &str) -> Result<String, Refusal> {
     let decoded = path.to_ascii_lowercase().replace("%2e", ".");
     if decoded.split('/').any(|segment| matches!(segment, "." | "..")) {

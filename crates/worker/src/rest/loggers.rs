@@ -1,4 +1,5 @@
-//! `/admin/loggers` and below it (KIP-495, KIP-976).
+//! Handlers for the REST paths under `/admin/loggers`, which read and set log levels (KIP-495,
+//! KIP-976).
 
 use axum::Json;
 use axum::extract::State;

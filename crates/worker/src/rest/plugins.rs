@@ -1,4 +1,5 @@
-//! `/connector-plugins` and below it.
+//! Handlers for the REST paths under `/connector-plugins`, which list plugins and validate
+//! configurations.
 
 use axum::Json;
 use axum::extract::State;
@@ -84,7 +85,7 @@ const MAX_ECHOED_BYTES: usize = 64 << 10;
 /// Query parameters of a validation, a Highwater extension.
 #[derive(Deserialize)]
 pub(crate) struct Validation {
-    /// Whether to check the source too.
+    /// Whether the validation also connects to the source system and checks it.
     #[serde(default, deserialize_with = "truth")]
     connect: bool,
 }

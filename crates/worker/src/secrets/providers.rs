@@ -19,8 +19,8 @@ use crate::plugins::Properties;
 /// Maximum size of a referenced file, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Keys that cannot hold a reference. Their values become parts of other keys or of Kafka's
-/// responses, where a secret could not be redacted.
+/// Configuration keys whose values cannot contain a secret reference. These values become parts of
+/// other keys or of Kafka's responses, where a secret could not be redacted.
 const NAMES: [&str; 4] =
     ["transforms", "predicates", "topic.creation.groups", "offsets.storage.topic"];
 
@@ -29,7 +29,7 @@ const NAMES: [&str; 4] =
 #[derive(Clone)]
 pub struct SecretProviders {
     paths: AllowedPaths,
-    /// Name of the setting that holds `names`.
+    /// Name of the server setting that lists the allowed environment variables, for use in errors.
     setting: &'static str,
     names: Arc<[String]>,
     environment: fn(&str) -> Option<OsString>,

@@ -14,8 +14,8 @@ pub(crate) const MASK: &str = "********";
 /// text.
 const SHORT: usize = 3;
 
-/// Minimum length of a secret's line that is masked by itself. A shorter line, such as a bracket,
-/// reveals nothing.
+/// Minimum length at which a single line of a multi-line secret is masked separately. A shorter
+/// line, such as a bracket, reveals nothing.
 const LINE: usize = 8;
 
 /// Masks a configuration's resolved secrets in text. It deliberately has no `Debug`.
@@ -78,7 +78,8 @@ impl Redactor {
         Finding { what, reason, remedy, sql: self.sql(finding.sql), ..finding }
     }
 
-    /// Drops SQL that names a secret, because it would not run with a mask in it.
+    /// Returns the SQL statement, or `None` if it contains a secret. A statement with a masked
+    /// secret could not be run.
     fn sql(&self, sql: Option<Box<str>>) -> Option<Box<str>> {
         sql.filter(|sql| self.text(sql) == **sql)
     }

@@ -1,23 +1,26 @@
-//! The barriers that callers have requested of one source task, and how far the task has got.
+//! Tracks the barriers requested of one source task. A barrier waits until the task has written all
+//! changes that were committed before the request.
 //!
-//! The state outlives a run of the task, so a restarted task takes up an unfinished barrier. It is
-//! not stored: a caller whose ticket is unknown gets a later barrier, which covers the earlier one.
+//! The state outlives a run of the task, so a restarted task resumes an unfinished barrier. The
+//! state is not stored. A caller whose ticket is unknown gets a new barrier, which covers the
+//! earlier one.
 
 use std::sync::Arc;
 
 use highwater_connector::StaleTable;
 use tokio::sync::watch;
 
-/// The result of a barrier.
+/// The result of a barrier, which is a request to wait until a source task has written all changes
+/// committed so far.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum BarrierEnd {
-    /// The log has acknowledged everything that the barrier covers.
+    /// The log has acknowledged all changes that were committed before the barrier was requested.
     Passed {
         /// The offset after the last record that this run has written to its trail, if any.
         trail_end: Option<i64>,
         stale_tables: Vec<StaleTable>,
     },
-    /// The source has no barriers.
+    /// The source connector does not support barriers.
     Unsupported,
 }
 
@@ -25,14 +28,15 @@ pub(crate) enum BarrierEnd {
 struct Progress {
     /// A random number that tells this task's tickets from those of other tasks and servers.
     issuer: u64,
-    /// The number of the newest request. Requests count from 1.
+    /// The sequence number of the newest barrier request. Requests are numbered from 1.
     requested: u64,
-    /// The number of the newest request that `end` answers.
+    /// The sequence number of the newest barrier request that is complete. `end` holds its result.
     answered: u64,
     end: Option<BarrierEnd>,
 }
 
-/// A caller's place among the requests.
+/// An identifier of one barrier request (a wait for a source task to catch up). A caller presents
+/// the ticket to continue waiting for the same request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Ticket {
     issuer: u64,
@@ -40,7 +44,7 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
-    /// Reads the text that `Display` writes.
+    /// Parses a ticket from its `Display` form, `ISSUER-NUMBER`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (issuer, number) = text.split_once('-')?;
         Some(Self { issuer: u64::from_str_radix(issuer, 16).ok()?, number: number.parse().ok()? })
@@ -53,7 +57,8 @@ impl std::fmt::Display for Ticket {
     }
 }
 
-/// The barriers of a task. Clones share their state.
+/// The pending requests to wait until a source task has caught up (barriers), and the latest
+/// result. Clones share this state.
 #[derive(Clone, Debug)]
 pub(crate) struct Barriers(Arc<watch::Sender<Progress>>);
 
@@ -63,7 +68,8 @@ impl Barriers {
         Self(Arc::new(watch::Sender::new(progress)))
     }
 
-    /// Returns `earlier` if this task issued it, and otherwise requests a new barrier.
+    /// Returns the ticket `earlier` if this task issued it. Otherwise requests a new barrier and
+    /// returns the new ticket.
     pub(crate) fn request(&self, earlier: Option<Ticket>) -> Ticket {
         let mut ticket = Ticket { issuer: 0, number: 0 };
         self.0.send_modify(|progress| {
@@ -79,19 +85,20 @@ impl Barriers {
         ticket
     }
 
-    /// Returns the number of the newest request, unless it is answered. A barrier that begins now
-    /// answers all requests up to that one.
+    /// Returns the sequence number of the newest barrier request, or `None` if that request is
+    /// complete. A barrier that begins now completes all requests up to that number.
     pub(crate) fn unanswered(&self) -> Option<u64> {
         let progress = self.0.borrow();
         (progress.requested > progress.answered).then_some(progress.requested)
     }
 
-    /// Answers all requests up to `number`.
+    /// Completes all barrier requests up to sequence number `number` with the result `end`.
     pub(crate) fn answer(&self, number: u64, end: BarrierEnd) {
         self.0.send_modify(|progress| (progress.answered, progress.end) = (number, Some(end)));
     }
 
-    /// Waits for the answer to a ticket of this task.
+    /// Waits until the barrier request of `ticket` is complete, and returns its result. The ticket
+    /// must have been issued by this task.
     pub(crate) async fn end_of(&self, ticket: Ticket) -> Option<BarrierEnd> {
         let mut changes = self.0.subscribe();
         changes.wait_for(|progress| progress.answered >= ticket.number).await.ok()?.end.clone()

@@ -16,17 +16,19 @@ pub(crate) const STANDS_STILL: &str = "TASK_STANDS_STILL";
 /// takes seconds.
 const STILL: SignedDuration = SignedDuration::from_secs(30);
 
-/// A full log is the cause once a task has waited for it this long.
+/// Time that a task must have waited for a full log before the task is reported as blocked by that
+/// log.
 const WAITED: SignedDuration = SignedDuration::from_secs(1);
 
 /// A sink is reported as waiting once its target has confirmed nothing for this long.
 const UNCONFIRMED: SignedDuration = SignedDuration::from_secs(5);
 
-/// Replaces `UNCONFIRMED` for a sink whose target has confirmed records before, and so may only be
-/// slow.
+/// Time without a confirmed record after which a sink is reported as waiting, if its target has
+/// confirmed records before. Such a target may only be slow.
 const UNCONFIRMED_AFTER_PROGRESS: SignedDuration = SignedDuration::from_secs(15);
 
-/// Replaces `UNCONFIRMED` while the sink is retrying a write.
+/// Time without a confirmed record after which a sink is reported as waiting, if the sink is
+/// retrying a failed write.
 const UNCONFIRMED_WHILE_FAILING: SignedDuration = SignedDuration::from_secs(1);
 
 /// An error that keeps a task from making progress without failing it, and the time it began.
@@ -77,7 +79,7 @@ impl Blocked {
         silent.or_else(stalled).or_else(stuck).or_else(hanging)
     }
 
-    /// Returns the clause for a status sentence.
+    /// Describes why the task is blocked, as a clause for the task's status message.
     pub(crate) fn sentence(&self) -> String {
         let Self { cause: ConnectorError { code, what, remedy, .. }, since } = self;
         if *code == STANDS_STILL {
@@ -86,7 +88,8 @@ impl Blocked {
         format!("blocked by {code} since {since:.0}: {what}; {remedy}")
     }
 
-    /// Returns `code`, `what`, `kept`, `do` and `since`.
+    /// Returns the blocking error as a JSON object with the fields `code`, `what`, `kept`, `do` and
+    /// `since`.
     pub(crate) fn json(&self) -> Value {
         let mut json = error_json(&self.cause);
         json["since"] = json!(self.since.to_string());
@@ -108,8 +111,8 @@ pub(crate) fn unconfirmed_since(meter: &TaskMetrics, now: Timestamp) -> Option<T
     (now.duration_since(since) >= limit).then_some(since)
 }
 
-/// Returns true if the task is waiting for the log. A source's writes time out while the log is
-/// full, so it also waits while it restarts or opens.
+/// Returns true if the task is waiting for the log. A source task also counts as waiting while it
+/// restarts or opens, because its writes time out while the log is full.
 fn waits_for_log(status: &Status, meter: &TaskMetrics, now: Timestamp) -> bool {
     let has_waited = |since| now.duration_since(since) >= WAITED;
     match status.state {

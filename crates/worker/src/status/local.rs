@@ -64,9 +64,9 @@ fn facts_json(facts: &[Fact]) -> Value {
 /// The status of a connector instance or task, as this worker knows it.
 #[derive(Clone, Debug)]
 pub(crate) enum KnownStatus {
-    /// It is assigned to this worker.
+    /// The connector instance or task is assigned to this worker.
     Here(Box<Status>),
-    /// It runs on another worker, which last reported this status.
+    /// The connector instance or task runs on another worker, which last reported this status.
     Remote(RemoteStatus),
 }
 
@@ -173,8 +173,8 @@ pub(crate) struct Status {
     pub(crate) state: State,
     /// The error, while the task has failed or is waiting for a retry.
     pub(crate) error: Option<ConnectorError>,
-    /// The task's recent failures. Set until the task has recovered, so that a lasting error also
-    /// shows during each short run.
+    /// The task's recent failures. They are kept until the task has recovered, so that a recurring
+    /// error stays visible while the task runs briefly between failures.
     pub(crate) restarts: Option<Restarts>,
     /// One sentence that says whether the connector or task makes progress, and if not, why.
     pub(crate) activity: String,
@@ -188,11 +188,13 @@ pub(crate) struct Status {
     pub(crate) unconfirmed_since: Option<Timestamp>,
     /// The transforms of the task's latest run, which collect their own warnings.
     pub(crate) transforms: Vec<Arc<Chain>>,
-    /// The figures behind `activity`, as named values.
+    /// The named values, such as counts, on which the `activity` sentence is based.
     pub(crate) facts: Vec<Fact>,
-    /// The tables whose consumers have a wrong copy. They stay listed while the task is not running.
+    /// The source tables whose downstream copies no longer match the source. They stay listed while
+    /// the task is not running.
     pub(crate) stale_tables: Vec<StaleTable>,
-    /// The barriers that callers are waiting for.
+    /// The requests of callers that wait until the source task has written all changes committed so
+    /// far.
     pub(crate) barriers: Barriers,
     /// The data that the source retains for the connector or task. `None` before the first query.
     pub(crate) held: Option<Held>,

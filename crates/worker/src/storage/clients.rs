@@ -40,8 +40,11 @@ impl Cluster {
         }
     }
 
-    /// Makes future writers write only while `lease` holds. Returns true if the previous lease has
-    /// expired, so that existing writers can no longer write.
+    /// Sets the group membership lease for writers that are created from now on. A writer can write
+    /// only while its lease is valid.
+    ///
+    /// Returns true if the previous lease has expired, so that existing writers can no longer
+    /// write.
     pub(crate) fn write_under(&self, lease: Lease) -> bool {
         let before = self.lease.lock().replace(lease);
         before.is_some_and(|lease| !lease.holds())

@@ -47,8 +47,8 @@ pub(crate) struct ConfigState {
     properties: BTreeMap<String, Properties>,
     /// The revision of each connector's latest configuration.
     revisions: BTreeMap<String, u64>,
-    /// The number of configurations read, across all connectors. A recreated connector therefore
-    /// never reuses a revision.
+    /// The number of connector configurations read so far, from which revisions are numbered. The
+    /// count covers all connectors, so a recreated connector never reuses a revision.
     given: u64,
     targets: BTreeMap<String, TargetState>,
     tasks: BTreeMap<String, TaskConfigs>,

@@ -20,7 +20,7 @@ const FIELD: &str = "move";
 /// One change of a connector's offsets by an operator.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Move {
-    /// Counts the connector's moves from 0.
+    /// The sequence number of this offset move in the connector's history, from 0.
     pub(crate) sequence: u64,
     /// The time in milliseconds since the Unix epoch.
     pub(crate) at_ms: i64,

@@ -42,9 +42,11 @@ impl OffsetTopics {
         named.unwrap_or_else(|| self.own.topic())
     }
 
-    /// Returns the topics to which an operator's offset change is written. A reset goes to both, or
-    /// the worker's old offset would reappear once compaction removes the tombstone from the
-    /// separate topic.
+    /// Returns the topics to which an operator's offset change is written.
+    ///
+    /// A reset is written to both the connector's separate offsets topic and the worker's offsets
+    /// topic. Otherwise the old offset in the worker's topic would reappear once compaction removes
+    /// the tombstone from the separate topic.
     pub(crate) fn edited<'a>(
         &'a self,
         named: Option<&'a str>,

@@ -81,7 +81,8 @@ impl WatermarkWatch {
     }
 }
 
-/// Reads up to the high watermark of the first fetch, and returns the next offset.
+/// Passes a partition's records from offset `from` to `each`, and returns the next offset to read.
+/// Stops at the high watermark that the first fetch reports.
 async fn follow(
     reader: &Reader,
     topic: &str,

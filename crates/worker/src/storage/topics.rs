@@ -136,9 +136,11 @@ pub(crate) async fn make_as_said(
     made.map(drop).map_err(|error| not_made(&error, topic.replication, key))
 }
 
-/// Converts a failed topic creation to a connector error. A configured replication factor above the
-/// number of brokers stops the task, as in Kafka Connect. The cluster's default is retried, because
-/// it may be met once all brokers are up.
+/// Converts a failed topic creation to a connector error.
+///
+/// A configured replication factor above the number of brokers stops the task, as in Kafka Connect.
+/// With the cluster's default factor the error is retriable, because more brokers may still come
+/// up.
 fn not_made(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
     if replication < 0 || !error.is(ErrorCode::INVALID_REPLICATION_FACTOR) {
         return log_error(error);

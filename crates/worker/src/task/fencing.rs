@@ -23,8 +23,11 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Turn = tokio::sync::Mutex<()>;
 
-/// Fences a connector's previous tasks once for each new set of tasks, on the worker that owns the
-/// connector instance. A later fencing would cut off new tasks that already run.
+/// Fences the producers of a connector's previous tasks, on the worker that owns the connector
+/// instance.
+///
+/// Fencing happens only once for each new set of tasks. A second fencing would also fence the new
+/// tasks that are already running.
 pub(crate) struct Fences {
     topic: String,
     group: String,

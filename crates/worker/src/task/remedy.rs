@@ -2,8 +2,8 @@
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
 
-/// Substrings which show that a remedy already has a command that restarts the task, or a command
-/// that prints such a command.
+/// Substrings that identify a restart command in an error's remedy text. A command that prints a
+/// restart command also counts.
 const STARTS: [&str; 3] = ["highwater connector ", " --dry-run", " --resume"];
 
 /// Rewrites an error's remedy for a task that has failed. Such a task does not notice a fix at its

@@ -40,8 +40,9 @@ pub(crate) enum TaskCommand {
 /// Time beyond the drain timeout after which a stopping task is aborted.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A source that fails with the same error code sooner than this after a restart has not recovered,
-/// even if it wrote records. Many sources write some at every start.
+/// Time that a restarted source task must run to count as recovered, if it then fails with the same
+/// error code. Written records do not prove recovery, because many sources write some at every
+/// start.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// The longest time between two probes of a sink's lag.
@@ -219,7 +220,10 @@ impl Runner {
         }
     }
 
-    /// Returns the task's progress. With exactly-once, only the stored offset counts, because
+    /// Returns a value that changes when the task makes progress: the time of its last record, or
+    /// its stored offset.
+    ///
+    /// The stored offset is used for an exactly-once task with one source partition, because
     /// acknowledged records can still be aborted.
     fn reached(&self, plan: &TaskPlan) -> (Option<Timestamp>, Option<SourceOffset>) {
         let status = self.status.borrow();
@@ -291,8 +295,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the new pause flag if the change only pauses or resumes a sink task. Returns `None`
-    /// if the task must be stopped.
+    /// Returns `Some(true)` if the new desired state only pauses a sink task, and `Some(false)` if
+    /// it only resumes one. Returns `None` if the task must be stopped.
     fn is_steered(&self, plan: &TaskPlan) -> Option<bool> {
         if plan.source().is_some() {
             return None;
@@ -306,7 +310,8 @@ impl Runner {
         }
     }
 
-    /// Returns true if the only change is a pause. A repeated pause means a restart.
+    /// Returns true if the new desired state only pauses the task. A pause of an already paused
+    /// task requests a restart instead.
     fn is_just_paused(&self, plan: &TaskPlan) -> bool {
         let wish = self.wishes.borrow();
         !self.paused && matches!(&*wish, TaskCommand::Pause(wanted) if wanted.is(plan))

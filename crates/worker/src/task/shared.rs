@@ -35,7 +35,7 @@ pub(crate) struct Shared {
     pub(crate) worker: WorkerConfig,
     pub(crate) retention_probe: RetentionProbe,
     pub(crate) fences: Fences,
-    /// The groups in which [`Self::remove_dead_members`] has run.
+    /// The consumer groups for which [`Self::remove_dead_members`] has already run.
     pub(crate) cleared_groups: tokio::sync::Mutex<BTreeSet<String>>,
     /// True if the offsets topic was recreated at this start although connectors existed.
     pub(crate) lost_offsets: bool,
@@ -48,8 +48,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Removes the members that a crash of this server left in a sink's group, which would delay
-    /// the sink for a whole session. With several servers they may be alive, so they stay.
+    /// Removes the members that a crash of this server left in a sink's consumer group. Those
+    /// members would delay the sink until their sessions time out.
+    ///
+    /// Does nothing in a group of workers, because the members may belong to another live worker.
     pub(crate) async fn remove_dead_members(&self, group: &str) {
         let mut cleared = self.cleared_groups.lock().await;
         if self.worker.sharing.is_none()
@@ -72,8 +74,8 @@ impl Shared {
         passed.unwrap_or_else(|_| Err(fencing::not_fenced(name)))
     }
 
-    /// Writes the status of a connector or task to the log. UNASSIGNED does not overwrite a later
-    /// generation's status from another worker.
+    /// Writes the status of a connector or task to the status topic. UNASSIGNED is not written if
+    /// another worker has reported a status in a later group generation.
     pub(crate) async fn say(&self, part: Work, status: &Status, version: Option<&str>) {
         let WorkerConfig { worker_id, status_topic, .. } = &self.worker;
         let generation = self.assignment.borrow().generation();

@@ -33,7 +33,7 @@ pub(crate) struct TaskTopics {
 }
 
 impl TaskTopics {
-    /// Creates a fixed set of topics.
+    /// Creates a `TaskTopics` that allows only the `known` topics. No Kafka topic is created.
     pub(crate) fn fixed(known: impl IntoIterator<Item = (Arc<str>, TopicFacts)>) -> Self {
         let (prepared, last, used, tables, forbidden) = Default::default();
         Self { known: known.into_iter().collect(), prepared, last, used, tables, forbidden }

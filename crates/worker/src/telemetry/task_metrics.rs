@@ -94,7 +94,8 @@ pub(crate) struct Move {
 pub(crate) struct TargetWait {
     /// The time since which records have waited without the target confirming any.
     pub(crate) unconfirmed_since: Level,
-    /// Like `unconfirmed_since`, but reset when the target does other work or the sink chooses to
+    /// The time since which records have waited for a target that makes no progress. The time is
+    /// reset when the target confirms a record or does other work, or when the sink chooses to
     /// wait.
     pub(crate) stalled_since: Level,
     /// The time since which the same record has been retried. The target may be confirming others.
@@ -133,7 +134,8 @@ pub(crate) struct TaskMetrics {
     pub(crate) records: Count,
     /// Bytes of keys, values and headers of records sent to the log, or confirmed by the sink's target.
     pub(crate) bytes: Count,
-    /// Polls that brought records, or puts whose records were confirmed.
+    /// The number of a source's polls that returned records, or of a sink's `put` calls whose
+    /// records were confirmed.
     pub(crate) batches: Count,
     /// The time of the last acknowledged or confirmed record, in Unix milliseconds.
     pub(crate) last_record: Level,
@@ -155,7 +157,8 @@ pub(crate) struct TaskMetrics {
     pub(crate) record_failures: Count,
     /// Failed records that were skipped.
     pub(crate) skipped: Count,
-    /// The skipped records that had reached the sink, which therefore confirms them.
+    /// The number of records that were skipped after they had been passed to the sink. The sink
+    /// confirms these records like written ones.
     pub(crate) skipped_by_sink: Count,
     /// The Unix time in milliseconds at which a sink last skipped a record.
     pub(crate) last_skipped: Level,

@@ -114,9 +114,11 @@ impl Describer {
         }
     }
 
-    /// Returns `{words, offset, position}` for the offsets before or after a move, as `side`
-    /// selects. Every value is a string. With several partitions, `offset` maps each partition to
-    /// its position.
+    /// Returns the JSON object `{words, offset, position}` that describes a connector's offsets
+    /// before or after a move. `side` selects the old or the new offsets.
+    ///
+    /// Every offset value is a string. With several partitions, `offset` maps each partition to its
+    /// position.
     pub(super) fn side(
         &self,
         changes: &[PartitionMove],

@@ -1,4 +1,5 @@
-//! Reads partitions within a budget, to count the records that a move repeats or skips.
+//! Reads topic partitions within a time limit, to count the records that an offset move repeats or
+//! skips.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher as _;
@@ -22,7 +23,8 @@ const FETCH_BYTES: u32 = 1 << 20;
 /// Maximum number of restarts and offset moves that a count tracks in one lane (an independently
 /// ordered stream of a source's records).
 const MAX_RUNS: usize = 1000;
-/// The most transactions whose sizes are remembered, which takes about 13 MiB.
+/// Maximum number of source transactions whose record counts a scan remembers. That many take about
+/// 13 MiB.
 const MAX_TRANSACTIONS: usize = 400_000;
 
 /// A log reader that counts the records affected by an offset move, and stops at a deadline.
@@ -77,7 +79,8 @@ impl<'a> LogScan<'a> {
         Ok(true)
     }
 
-    /// Counts the records of a range. Offsets alone would include markers and compacted records.
+    /// Counts the committed records in a range of offsets by reading them. The length of the range
+    /// would also count transaction markers and records that compaction removed.
     pub(super) async fn records(
         &self,
         at: &TopicPartition,
@@ -130,35 +133,42 @@ type Identity = (String, u64, u32);
 /// generation, then the lowest and the highest record identity.
 type Run = (Generation, Identity, Identity);
 
-/// The record counts of one source transaction. An offset move into a transaction repeats only its
-/// later changes, and numbers them from 0. Generations are therefore compared by how many of its
-/// records they have.
+/// The number of records that a log scan has found for one source transaction.
+///
+/// After an offset move into the middle of a transaction, the source delivers only the later
+/// changes again, and numbers them from 0. Record numbers therefore differ between generations, so
+/// the scan compares record counts instead.
 struct Transaction {
     counted: u32,
-    /// The generation that is being scanned, and its records so far.
+    /// The generation that is being scanned, and the number of this transaction's records found in
+    /// that generation so far.
     current: (Generation, u32),
 }
 
-/// Counts the distinct records that an offset move would deliver again, newest first. Earlier
-/// restarts and moves left duplicates in the log. Each repeated a contiguous range of one lane
-/// (ordered stream), so remembering the ranges is enough to recognize duplicates.
+/// Counts the distinct records that an offset move would deliver again, newest first.
+///
+/// Earlier restarts and moves left duplicates in the log. Each restart or move repeated a
+/// contiguous range of one lane (ordered stream of records). The count therefore remembers only
+/// ranges to recognize duplicates.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The time of the oldest backward move after which the connector has not regained its earlier
-    /// position. The records still to be repeated were written before that time.
+    /// The time of the oldest backward offset move from which the connector is still catching up.
+    /// The records that the connector has yet to deliver again were written before that time.
     rewound_at_ms: Option<i64>,
     runs: BTreeMap<Option<String>, Vec<Run>>,
     /// The record counts of each source transaction, by the hash of its position.
     transactions: HashMap<u64, Transaction>,
-    /// Whether a repeat could not be compared because of [`MAX_TRANSACTIONS`].
+    /// Whether the count may be inexact, because the scan reached [`MAX_TRANSACTIONS`] and could
+    /// not check a possible duplicate.
     is_uncertain: bool,
-    /// The generation in which the new position was found.
+    /// The generation of the records among which the scan found the target position of the offset
+    /// move.
     boundary: Option<Generation>,
     again: u64,
     /// Number of records for which the source cannot tell whether they would be delivered again.
     undecided: u64,
-    /// Number of records that are not delivered again although the rest of their transaction is,
-    /// because it was open at the new position.
+    /// Number of records that an offset move into the middle of a source transaction does not
+    /// deliver again, although it repeats the rest of that transaction.
     pub(super) truncated: u64,
 }
 

@@ -35,20 +35,21 @@ const MAX_PARTITIONS: usize = 1000;
 /// The operator's approval of a planned offset move.
 #[derive(Clone, Debug)]
 pub(crate) struct Approval {
-    /// The plan's hash.
+    /// The hash that identifies the plan which the operator approved.
     pub(crate) hash: String,
-    /// The text that confirms a skip.
+    /// The text with which the operator confirms that the offset move may skip records.
     pub(crate) allow_skip: Option<String>,
-    /// Whether the connector runs afterwards.
+    /// Whether the connector is resumed after its offsets are moved.
     pub(crate) resume: bool,
     pub(crate) terms: OffsetChangeOptions,
 }
 
 impl Herder {
-    /// Describes what a move would do, and changes nothing.
+    /// Describes the consequences of an offset move without applying it.
     ///
     /// # Errors
-    /// Not found, an invalid target, or the source or the log cannot be queried.
+    /// The connector does not exist, the target is invalid, or the source or the log cannot be
+    /// queried.
     pub(crate) async fn plan_move(
         &self,
         name: &str,
@@ -57,11 +58,14 @@ impl Herder {
         Ok(self.propose(name, request).await?.json(name))
     }
 
-    /// Applies a plan. It is checked before the connector is stopped, so that a refusal rarely
-    /// interrupts it, and again with the offset at which it has stopped.
+    /// Applies an offset move that the operator has approved.
+    ///
+    /// The move is checked before the connector is stopped, so that a rejection rarely interrupts
+    /// the connector. The move is checked again with the offset at which the connector stopped.
     ///
     /// # Errors
-    /// As [`Self::plan_move`], a refused or stale plan, or an unconfirmed skip.
+    /// Returns the errors of [`Self::plan_move`]. Also fails if the plan is rejected or outdated,
+    /// or skips records without the operator's confirmation.
     pub(crate) async fn apply_move(
         &self,
         name: &str,
@@ -102,10 +106,10 @@ impl Herder {
         }))
     }
 
-    /// Returns a connector's moves, newest first.
+    /// Returns the history of a connector's offset moves, newest first.
     ///
     /// # Errors
-    /// Not found, or the log cannot be read.
+    /// The connector does not exist, or the log cannot be read.
     pub(crate) async fn move_history(&self, name: &str) -> Result<Value, Refusal> {
         self.properties(name)?;
         let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
@@ -123,8 +127,8 @@ impl Herder {
         Ok(json!({ "moves": moves.iter().map(entry).collect::<Vec<_>>() }))
     }
 
-    /// Returns the history record of a move, or none if nothing moves. The caller holds the `turn`
-    /// lock.
+    /// Returns the record that adds an offset move to the connector's history, or no record if
+    /// `changes` is empty. The caller must hold the `turn` lock.
     pub(super) async fn history_record(
         &self,
         name: &str,
@@ -241,7 +245,8 @@ fn approve(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), R
     }
 }
 
-/// Checks that a request selects a partition, and only one if the target needs that.
+/// Checks that an offset move request selects at least one partition. A target that is valid for
+/// only one partition must select exactly one.
 fn check_selection(
     name: &str,
     partitions: &[SourcePartition],

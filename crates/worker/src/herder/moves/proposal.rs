@@ -24,7 +24,8 @@ pub(super) struct Consequences {
     /// Whether a new snapshot makes up for the skipped records.
     pub(super) has_snapshot: bool,
     pub(super) effects: Vec<String>,
-    /// The end of the sentence "The move can be undone …".
+    /// The condition under which the offset move can be undone, as text that completes the sentence
+    /// "The move can be undone …".
     pub(super) undo: String,
     pub(super) refused: Option<ConnectorError>,
 }
@@ -48,7 +49,8 @@ pub(super) struct Proposal {
     pub(super) describer: Describer,
     pub(super) consequences: Consequences,
     pub(super) direction: Direction,
-    /// The digest of the configuration and the last move, which is the first half of the hash.
+    /// The digest of the connector's configuration and its last offset move. This digest is the
+    /// first half of the plan's hash.
     pub(super) basis: String,
     /// Whether the operator wants the connector to run.
     pub(super) is_running: bool,
@@ -136,7 +138,11 @@ impl Proposal {
         changes.map(|it| self.describer.place(it.after.as_ref())).collect()
     }
 
-    /// Returns the text that confirms a skip: the number of records, or else the new position.
+    /// Returns the text that the operator must enter to confirm that the move skips records, or
+    /// `None` if no confirmation is needed.
+    ///
+    /// The text is the number of skipped records. If that number is not known, the text is the new
+    /// position or `unknown`.
     pub(super) fn confirmation(&self) -> Option<String> {
         let Consequences { skipped, refused, .. } = &self.consequences;
         if refused.is_some() {

@@ -21,10 +21,11 @@ use crate::storage::{Move, PartitionMove};
 /// Facts about a source's earlier output that limit how much of the log must be read to count the
 /// records that a move repeats.
 struct Written {
-    /// The time of the oldest backward move after which the connector has not regained its earlier
-    /// position. See [`unfinished_rewind`].
+    /// The time of the oldest backward offset move from which the connector is still catching up.
+    /// See [`unfinished_rewind`].
     rewound_at_ms: Option<i64>,
-    /// The last records that the stored offset covers. Only a rewind repeats them or earlier ones.
+    /// The last log records that the stored source offset covers. These records and earlier ones
+    /// are delivered again only if the offset is moved back.
     tail: Tail,
 }
 

@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 64 << 10;
 /// A request to plan an offset move.
 #[derive(Clone, Debug)]
 pub(crate) struct MoveRequest {
-    /// The target, as the operator wrote it.
+    /// The position to which the offsets are to be moved, as the operator wrote it.
     pub(crate) to: String,
     /// Fields that select the partitions to move.
     pub(crate) partition: BTreeMap<String, String>,
@@ -64,8 +64,9 @@ impl Target {
         matches!(self, Self::Fields(_) | Self::Other(MoveTarget::Position(_)))
     }
 
-    /// Returns the target of one partition, or `None` if the move leaves that partition alone.
-    /// `is_started` says whether a task has stored the partition's offset since the `last` move.
+    /// Returns the position to which one partition is moved, or `None` if the partition is not
+    /// moved. `is_started` is true if a task has stored the partition's offset since the `last`
+    /// move.
     pub(super) fn of(
         &self,
         partition: &SourcePartition,
@@ -101,7 +102,8 @@ fn fields(text: &str) -> Result<Vec<(String, String)>, Refusal> {
     Ok(fields)
 }
 
-/// Applies edits. `null` removes a field, and a field that is stored as a string stays one.
+/// Returns the `current` offset with the given fields set. The value `null` removes a field. A
+/// field that is stored as a string remains a string.
 fn edited(current: Option<&SourceOffset>, fields: &[(String, String)]) -> SourceOffset {
     let mut offset = current.cloned().unwrap_or_default();
     for (name, value) in fields {

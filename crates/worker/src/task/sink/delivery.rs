@@ -65,9 +65,11 @@ impl RunningSink {
         }
     }
 
-    /// Converts and transforms the raw records, once the sink has accepted all earlier ones.
-    /// Offsets move past dropped records only with the whole batch, so never before an earlier
-    /// record.
+    /// Converts and transforms the batch's raw records, once the sink has accepted all earlier
+    /// records.
+    ///
+    /// The offset advances past a dropped record only when the whole batch is accepted, so it never
+    /// passes an undelivered record.
     async fn prepare(&mut self) -> Result<(), ConnectorError> {
         if !self.batch.records().is_empty() {
             return Ok(());
@@ -94,8 +96,8 @@ impl RunningSink {
         Ok(())
     }
 
-    /// Transforms the first raw record. Returns true if the batch can continue, as [`Self::unread`]
-    /// does.
+    /// Applies the transforms to `read`, the deserialized form of the batch's first raw record.
+    /// Returns true if the next record of the batch can be processed.
     async fn transform(&mut self, read: Record) -> Result<bool, ConnectorError> {
         match self.conversion.transform(read) {
             Ok(transformed) => {

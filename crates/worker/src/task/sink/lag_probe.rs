@@ -35,7 +35,8 @@ struct Backlog {
 /// not measure it.
 #[derive(Default)]
 pub(crate) struct LagProbe {
-    /// [`Backlog::committed`] of the previous probe, unless the poll loop has measured since.
+    /// The sum of the group's committed offsets at the previous probe. `None` if the poll loop has
+    /// measured the lag since then.
     committed: Option<i64>,
 }
 

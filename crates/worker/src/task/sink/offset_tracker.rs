@@ -55,8 +55,10 @@ impl SinkOffsetTracker {
         self.accounts.retain(|partition, _| !partitions.contains(partition));
     }
 
-    /// Moves a partition to another offset. Earlier records still have to become durable, and their
-    /// dead letters acknowledged. All later records are read again.
+    /// Moves a partition's read position to `offset`, and forgets the progress from that offset on.
+    ///
+    /// Records below `offset` still cannot be committed until they are durable or their dead
+    /// letters are acknowledged.
     pub(crate) fn rewind(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.accepted = offset;

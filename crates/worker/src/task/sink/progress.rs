@@ -10,7 +10,7 @@ use super::poll_loop::RunningSink;
 /// Counters that distinguish written records from skipped ones, because a sink confirms both.
 #[derive(Debug)]
 pub(super) struct SkipCount {
-    /// The task's number of skipped records at the previous call.
+    /// The total number of records that the task had skipped at the previous call of `has_written`.
     seen: u64,
     /// Skipped records that the sink has not confirmed yet.
     unconfirmed: u64,
@@ -22,7 +22,8 @@ impl SkipCount {
         Self { seen, unconfirmed: 0 }
     }
 
-    /// Returns true if any of the newly confirmed records was written. `skipped` is the task's total.
+    /// Returns true if any of the `confirmed` records was written to the target rather than
+    /// skipped. `skipped` is the total number of records that the task has skipped.
     fn has_written(&mut self, confirmed: u64, skipped: u64, is_all_confirmed: bool) -> bool {
         let pending = self.unconfirmed + skipped.saturating_sub(self.seen);
         // A rewind or a rebalance can discard a skipped record before the sink confirms it.
@@ -33,8 +34,11 @@ impl SkipCount {
 }
 
 impl RunningSink {
-    /// Counts the newly confirmed records, and updates the times since which the rest have waited.
-    /// Call it after a batch was offered, so that the records still in the batch are refused ones.
+    /// Updates the metrics for the records that the target has newly confirmed, and the waiting
+    /// times of the unconfirmed records.
+    ///
+    /// Call this method after the batch was offered to the sink. Records that remain in the batch
+    /// then count as not accepted.
     pub(super) fn confirm(&mut self) {
         let (accepted, durable) = {
             let tracker = self.context.tracker();

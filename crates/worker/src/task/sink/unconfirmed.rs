@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use highwater_connector::{SinkProgress, TopicPartition};
 
-/// Above this many spans in a partition, neighbours are merged. This bounds the memory for a large
-/// transaction, and for a record that keeps failing while later ones are delivered.
+/// Maximum number of spans (runs of accepted records) per partition. At this limit, adjacent spans
+/// are merged.
+///
+/// The limit bounds memory use during a large transaction, and while one record keeps failing and
+/// later ones are delivered.
 const MAX_SPANS: usize = 1 << 14;
 
 /// The size of a set of records, counted in records, bytes and batches.
@@ -47,14 +50,16 @@ struct Partition {
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The records in all spans.
+    /// The total number of records in the spans of all partitions.
     spanned: usize,
-    /// The records in the spans that the target has confirmed out of order.
+    /// The number of records that the target has confirmed out of order, and that are still
+    /// included in `spanned`.
     overtaken: usize,
 }
 
 impl Unconfirmed {
-    /// Adds an accepted record. One that the target had already confirmed is not counted again.
+    /// Adds a record that the sink has accepted. Ignores a record that the target has already
+    /// confirmed.
     pub(super) fn accept(&mut self, from: &TopicPartition, span: Span, now: i64) {
         let partition = self.partitions.entry(from.clone()).or_default();
         if span.last_offset < partition.confirmed {

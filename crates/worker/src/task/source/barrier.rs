@@ -5,14 +5,18 @@ use highwater_connector::ConnectorError;
 use super::poll_loop::Running;
 use crate::status::BarrierEnd;
 
-/// The barrier that a run of a task is working on. `request` is the newest request that it answers.
+/// The progress of a source task towards a barrier: the point at which all changes committed before
+/// a request are in the log.
+///
+/// `request` is the sequence number of the newest request that the barrier completes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum BarrierPhase {
     #[default]
     None,
-    /// The source has yet to return everything that the barrier covers.
+    /// The source has not yet returned all changes that were committed before the barrier request.
     Reading { request: u64 },
-    /// Those records are sent. `stores` is the number of offsets that had been stored by then.
+    /// All changes committed before the barrier request have been sent to the log. `stores` is the
+    /// number of offsets that had been stored at that time.
     Sent { request: u64, stores: u64 },
 }
 

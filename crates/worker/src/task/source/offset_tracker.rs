@@ -63,7 +63,8 @@ pub(crate) struct OutOfOrder {
 enum Phase {
     /// No offset record is being written.
     Open,
-    /// An offset record is in flight. The source is told its position once it is stored.
+    /// An offset record is being written. Holds the position to confirm to the source once that
+    /// record is stored.
     Storing(Option<Arc<dyn Position>>),
     /// The outcome of a write is unknown.
     Failed,
@@ -72,9 +73,11 @@ enum Phase {
 /// The records that an offset record must cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
-    /// The acknowledged records. The others are delivered again after a crash.
+    /// The offset covers only acknowledged records. Unacknowledged records are delivered again
+    /// after a crash.
     Acknowledged,
-    /// All sent records, because they become visible together with the offset.
+    /// The offset covers all sent records, because one transaction commits the records and the
+    /// offset together.
     All,
 }
 
@@ -95,7 +98,8 @@ pub(crate) struct OffsetTracker {
     /// The topic whose entry is never dropped from the `hw.tail` header when the header is
     /// shortened.
     pinned: Option<String>,
-    /// The offset after the pinned topic's last record in any `hw.tail` so far.
+    /// The log offset after the last record of the `pinned` topic that an offset record has
+    /// covered.
     pinned_end: Option<i64>,
     /// The `hw.tail` of the newest offset record, repeated by offset-only writes.
     tail: Tail,
@@ -206,8 +210,11 @@ impl OffsetTracker {
         self.in_flight.len()
     }
 
-    /// Returns true if an offset record is due: `interval` has elapsed, and there is an
-    /// acknowledged position, or an idle position with nothing in flight.
+    /// Returns true if an offset record should be written now.
+    ///
+    /// `interval` must have elapsed since the last offset was stored, and there must be a new
+    /// position to store. A position that came without a record also waits for [`IDLE_INTERVAL`]
+    /// and for all records in flight.
     pub(crate) fn is_due(&self, now: Instant, interval: Duration) -> bool {
         let waited = now.saturating_duration_since(self.stored_at);
         (self.safe.is_some() && waited >= interval)
@@ -237,9 +244,11 @@ impl OffsetTracker {
         Some(self.begin(offset, Some(position)))
     }
 
-    /// Begins storing an offset that the connector supplies without a record, such as an intent or
-    /// a new slot. Returns `None` if anything is in flight. The offset replaces any that waits to
-    /// be stored.
+    /// Begins storing an offset that the connector supplies without a record, such as the position
+    /// of a new replication slot.
+    ///
+    /// This offset replaces any position that is waiting to be stored. Returns `None` if a record
+    /// or another offset is in flight.
     pub(crate) fn store_explicit(&mut self, offset: SourceOffset) -> Option<Pending> {
         if !matches!(self.phase, Phase::Open) || !self.in_flight.is_empty() {
             return None;

@@ -51,7 +51,7 @@ pub(crate) struct Running {
     pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) unreported: Unreported,
     pub(crate) barrier: BarrierPhase,
-    /// Whether this loop is the whole task. Otherwise the task adds up its readers' gauges.
+    /// Whether this is the task's only poll loop. A task with several poll loops sums their gauges.
     pub(crate) is_only_reader: bool,
 }
 
@@ -208,8 +208,10 @@ impl Running {
         Ok(Some(writer))
     }
 
-    /// Transforms, converts and sends a database source's record, which keeps its own headers and
-    /// may be skipped as a row. Returns the writer's lock, or `None` if the task must stop first.
+    /// Transforms, converts and sends a database source's change record. The record keeps its own
+    /// headers. A row that fails to convert may be skipped.
+    ///
+    /// Returns the writer's lock, or `None` if the task must stop first.
     async fn send_change(
         &mut self,
         mut record: SourceRecord,
@@ -236,7 +238,8 @@ impl Running {
         Ok(Some(writer))
     }
 
-    /// As [`Self::converted`], but a row that fails is skipped if that is allowed.
+    /// Transforms and serializes a database row with [`Self::converted`]. A row that fails with a
+    /// permanent data error is skipped if the error tolerance or the operator allows it.
     async fn converted_row(
         &mut self,
         record: Record,

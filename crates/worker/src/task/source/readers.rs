@@ -93,8 +93,8 @@ impl Readers {
     }
 }
 
-/// Merges the readers' statuses by joining their sentences and the values of each fact. The task
-/// has no single position.
+/// Merges the statuses of a task's readers into the task's status. Joins their activity sentences,
+/// and the values of facts with the same name. The merged status has no source position.
 fn gather(readers: &[watch::Receiver<Status>], task: &mut Status) {
     let (mut sentences, mut facts) = (Vec::new(), Vec::<Fact>::new());
     task.stale_tables.clear();

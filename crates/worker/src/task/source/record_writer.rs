@@ -171,10 +171,10 @@ impl RecordWriter {
         }
     }
 
-    /// Sends a record that the skipper may pass over if its topic rejects it.
+    /// Sends a row's record. If the topic rejects the record, the [`RowSkipper`] may skip the row.
     ///
     /// # Errors
-    /// As [`Self::accept`].
+    /// Returns the same errors as [`Self::accept`].
     pub(crate) async fn send_row(
         &mut self,
         outgoing: OutgoingRecord,
@@ -212,7 +212,8 @@ impl RecordWriter {
         }
     }
 
-    /// Prepares the record's topic. Returns its size limit, and the error if it rejects the record.
+    /// Prepares the record's topic for writing. Returns the record size limit, and an error if the
+    /// record is too large or lacks the key that a compacted topic requires.
     async fn check(
         &mut self,
         outgoing: &OutgoingRecord,
@@ -332,8 +333,10 @@ impl RecordWriter {
         Ok(())
     }
 
-    /// Stores an offset after a poll, if one is due, and returns the position that the source may
-    /// be told. `in_transaction` is true inside a source transaction.
+    /// Stores an offset after a poll, if the flush interval has elapsed or the Kafka transaction
+    /// should end. Returns the position to confirm to the source.
+    ///
+    /// `in_transaction` is true inside a source transaction.
     pub(crate) async fn store_due(
         &mut self,
         interval: Duration,
@@ -358,8 +361,10 @@ impl RecordWriter {
         }
     }
 
-    /// Stores the remaining offset when the task stops, or aborts a transaction that must not be
-    /// committed in part. `in_transaction` is as for [`Self::store_due`].
+    /// Stores the final offset when the task stops. Aborts the Kafka transaction instead if
+    /// committing it would split a source transaction that must stay whole.
+    ///
+    /// `in_transaction` is true inside a source transaction.
     pub(crate) async fn close(
         &mut self,
         in_transaction: bool,
@@ -374,9 +379,12 @@ impl RecordWriter {
         if self.tracker.is_waiting() { self.store().await } else { Ok(None) }
     }
 
-    /// Cleans up after a failure. After a source error, stores the acknowledged offset so that less
-    /// is redelivered, or aborts the open transaction so that consumers need not wait. After a log
-    /// error, does nothing, because the outcome is unknown.
+    /// Cleans up after the task has failed.
+    ///
+    /// After a source error, an at-least-once task stores the acknowledged offset, so that fewer
+    /// records are delivered again. An exactly-once task aborts its transaction, so that consumers
+    /// need not wait. After a log error nothing is done, because the outcome of the last write is
+    /// unknown.
     pub(crate) async fn keep_what_is_safe(&mut self) -> Result<(), ConnectorError> {
         match self.contract {
             _ if self.tracker.has_failed() => Ok(()),
@@ -459,7 +467,7 @@ impl RecordWriter {
         Ok(())
     }
 
-    /// Returns true if records are sent that only a commit makes visible.
+    /// Returns true if a Kafka transaction is open, so that sent records are not yet committed.
     pub(crate) fn has_open_transaction(&self) -> bool {
         matches!(&self.contract, Contract::ExactlyOnce(boundaries) if boundaries.is_open())
     }

@@ -64,9 +64,11 @@ pub(crate) fn judge(entry: &TailEntry, found: &TailLookup) -> TailCheck {
     }
 }
 
-/// Checks every tail entry against the log. Returns true if the log may hold records after the
-/// stored offset. Only a trail's last record proves that it does not, because a tail lists only the
-/// per-table partitions that were written last.
+/// Checks that the log still has the records listed in a stored offset's `hw.tail` header. Returns
+/// true if the log may have records after the stored offset.
+///
+/// Only a source with a trail (a single change topic) can rule out later records. With per-table
+/// topics, the header lists only the partitions that were written last.
 ///
 /// # Errors
 /// `LOG_BEHIND_OFFSETS` with the offsets, or the log's error.
