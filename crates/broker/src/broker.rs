@@ -18,7 +18,8 @@ use crate::network::listener;
 use crate::node::{MAX_CONCURRENT_HASHES, Node};
 use crate::wire::memory_pool::MemoryPool;
 
-/// A running broker. Dropping it stops it without waiting.
+/// A running Kafka protocol broker. Dropping this handle stops the broker without waiting for the
+/// shutdown to finish.
 #[derive(Debug)]
 pub struct Broker {
     local_addr: SocketAddr,

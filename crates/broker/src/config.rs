@@ -120,12 +120,14 @@ pub enum AutoCreate {
 /// Bounds on connections, memory and time.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Maximum number of open connections. Like Kafka's `max.connections`, except that a new
-    /// connection evicts the oldest one that has not yet sent a request.
+    /// Maximum number of open connections, like Kafka's `max.connections`.
+    ///
+    /// At the limit, a new connection evicts the oldest connection that has not yet sent a request.
     pub connections: usize,
-    /// Maximum number of open connections per IP address. Like Kafka's `max.connections.per.ip`,
-    /// except that a new connection evicts that address's oldest one that has not yet sent a
-    /// request.
+    /// Maximum number of open connections per IP address, like Kafka's `max.connections.per.ip`.
+    ///
+    /// At the limit, a new connection evicts the oldest connection from the same address that has
+    /// not yet sent a request.
     pub connections_per_address: usize,
     /// Maximum number of in-flight requests per connection.
     pub in_flight: usize,

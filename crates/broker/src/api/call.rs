@@ -1,4 +1,5 @@
-//! A request's identity, and the ways in which it can be answered.
+//! The header fields that identify a request (`Call`), and the kinds of reply that a handler can
+//! return (`Reply`).
 
 use std::pin::Pin;
 use std::time::Instant;
@@ -14,21 +15,25 @@ use crate::wire::sendfile_writer::SendfileWriter;
 
 type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The result of starting a request. A connection's requests are started in order and answered in
-/// order. Changes to the log happen at the start; waiting happens later.
+/// The reply that a handler returns when it starts a request.
+///
+/// A connection's requests are started in order and answered in order. A request changes the log
+/// when it starts, and any waiting happens afterwards.
 pub(crate) enum Reply {
     /// The answer is ready.
     Ready(Answer),
-    /// The future returns the answer.
+    /// A future that returns the response once the operation has completed.
     Later(Pending<Answer>),
-    /// A Fetch, which starts when it is next to be answered. It may send records through the given
-    /// writer, and returns the part of the answer that is still unsent.
+    /// A Fetch request that runs only after all earlier responses on the connection have been sent.
+    ///
+    /// The closure may send records directly through the given writer. It returns the unsent part
+    /// of the response.
     Fetch(Box<dyn FnOnce(Option<SendfileWriter>) -> Pending<std::io::Result<Answer>> + Send>),
-    /// No answer is due (acks=0).
+    /// The client expects no response (Produce with `acks=0`).
     Silent,
 }
 
-/// A request that gets no answer; its connection is closed.
+/// An error that makes the broker close the connection instead of responding to the request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("API key {0} is not supported")]
@@ -82,7 +87,7 @@ impl Call {
     }
 
     /// Decodes a request body. Trailing bytes are ignored, as in Apache Kafka: librdkafka 2.16
-    /// sends three after a Metadata request for all topics.
+    /// sends three extra bytes after a Metadata request for all topics.
     pub(super) fn decode<R: Request>(self, body: Bytes) -> Result<R, DecodeError> {
         R::decode(&mut Reader::new(body), self.version)
     }
@@ -99,8 +104,11 @@ impl Call {
         self.answer_around(response, Vec::new())
     }
 
-    /// Like [`Call::answer`], but the response's record data stays in the log. `slices` supplies
-    /// that data for each gap in the encoded response, in order.
+    /// Encodes a response without copying its record batches into memory, and records it in the
+    /// metrics.
+    ///
+    /// The encoded response has a gap for each set of batches. `slices` lists the log file ranges
+    /// for each gap, in order.
     pub(crate) fn answer_around<M: Message + ErrorCounts>(
         self,
         response: &M,

@@ -6,8 +6,9 @@ use highwater_coordinator::Waiting;
 
 use crate::node::Node;
 
-/// Waits for the coordinator's response. Returns `otherwise` if the broker stops first, because a
-/// group member may wait for the others for minutes.
+/// Waits for the coordinator's response, or returns `otherwise` if the broker stops first.
+///
+/// The wait can be long: a group member may wait minutes for the other members.
 pub(crate) async fn awaited<T>(node: Arc<Node>, waiting: Waiting<T>, otherwise: T) -> T {
     let answer = tokio::select! {
         biased;

@@ -45,8 +45,8 @@ pub(crate) fn frame_limit(key: i16, version: i16, limits: &Limits) -> usize {
     }
 }
 
-/// Starts a request. Changes to the log are applied when this returns. The handler sees only the
-/// parts that the session is authorized for.
+/// Authorizes a request and passes its authorized parts to the handler. The request's changes to
+/// the log have been applied when this function returns.
 pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, RequestError> {
     if let Some(reply) = unsupported::answer(&body) {
         return reply;
@@ -138,7 +138,10 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
     }
 }
 
-/// Answers ApiVersions and old Produce requests at unsupported versions, and rejects all others.
+/// Handles a request whose API version is not supported.
+///
+/// ApiVersions and the advertised old versions of Produce get an error response. Any other request
+/// returns an error that closes the connection.
 fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, RequestError> {
     match call.api {
         // A newer client can read the version 0 response (KIP-511).

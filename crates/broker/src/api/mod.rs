@@ -1,5 +1,7 @@
-//! Routes requests to handlers, one file per Kafka API. It may use `auth` and `wire`. Handlers may
-//! use `call`, `delayed` and `error_counts`, but not `dispatch`.
+//! The request handlers, one file per Kafka API, and the routing of requests to them.
+//!
+//! This module may depend on `auth` and `wire`. Handlers may use `call`, `delayed` and
+//! `error_counts`, but not `dispatch`.
 
 pub(super) mod call;
 mod cluster;

@@ -50,7 +50,8 @@ impl Authorizer {
         any || self.may_topic(Operation::Create, topic)
     }
 
-    /// Returns true if the session may set or clear a topic's owner, which is its only writer.
+    /// Returns true if the session may set or clear a topic's owner. Only the owner may write to an
+    /// owned topic.
     pub(crate) fn may_own(&self, topic: &str) -> bool {
         self.may(Operation::Write, Resource::OwnedTopic(topic))
     }

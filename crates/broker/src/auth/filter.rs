@@ -16,13 +16,15 @@ pub(crate) trait AccessFilter: Request {
 
 /// The result of authorizing a request.
 pub(crate) enum Authorization<R: Request> {
-    /// Handle this remaining request, then add the errors for the removed parts to its response.
+    /// The authorized part of the request, to be handled, and the errors to add to its response for
+    /// the unauthorized parts.
     Go(R, DeniedParts<R::Response>),
     /// The whole request is denied; send this response.
     No(R::Response),
 }
 
-/// A deferred change to a response that adds the errors for the unauthorized parts of its request.
+/// The errors for the unauthorized parts of a request, stored as a closure that adds them to the
+/// response.
 pub(crate) struct DeniedParts<A>(Option<Addition<A>>);
 
 type Addition<A> = Box<dyn FnOnce(&mut A) + Send>;
@@ -36,8 +38,8 @@ where
         Self::Go(request, DeniedParts(None))
     }
 
-    /// Allows the whole request if `allowed`, and otherwise denies it with the response from
-    /// `refusal`.
+    /// Allows the whole request if `allowed` is true. Otherwise denies it with the error response
+    /// that `refusal` builds.
     pub(crate) fn whole(
         request: R,
         allowed: bool,
@@ -46,8 +48,10 @@ where
         if allowed { Self::all(request) } else { Self::No(refusal(&request)) }
     }
 
-    /// Allows the remaining request. `answers`, the errors for the removed parts, are appended to
-    /// the response list that `all` selects.
+    /// Allows a request whose unauthorized parts have already been removed.
+    ///
+    /// `answers` holds the error entries for the removed parts. They are later appended to a list
+    /// in the response; the function `all` returns that list.
     pub(crate) fn beside<T: Send + 'static>(
         request: R,
         answers: impl IntoIterator<Item = T>,
@@ -60,8 +64,10 @@ where
         Self::rest(request, move |response| all(response).extend(answers))
     }
 
-    /// Allows the remaining request. `answer` then adjusts the response, for example to add errors
-    /// for the removed parts.
+    /// Allows a request whose unauthorized parts have already been removed.
+    ///
+    /// `answer` is later called on the handler's response, for example to add errors for the
+    /// removed parts.
     pub(crate) fn rest(request: R, answer: impl FnOnce(&mut R::Response) + Send + 'static) -> Self {
         Self::Go(request, DeniedParts(Some(Box::new(answer))))
     }

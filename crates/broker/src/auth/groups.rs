@@ -175,8 +175,10 @@ fn without_refused(
     refused.into_iter().map(|topic| not_fetched(topic, TOPIC)).collect()
 }
 
-/// Omits unauthorized topics from a response, which matters when all topics were requested. Then
-/// adds the `refused` entries.
+/// Removes the topics that the session may not describe from an OffsetFetch response, then appends
+/// the error entries in `refused`.
+///
+/// The removal matters when the client requested all topics.
 fn show(
     topics: &mut Vec<OffsetFetchResponseTopic>,
     refused: Option<Vec<OffsetFetchResponseTopic>>,

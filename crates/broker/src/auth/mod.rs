@@ -1,4 +1,5 @@
-//! Sessions, and the filter that removes unauthorized parts of a request. It uses no other folder.
+//! Client sessions, and the filter that removes the unauthorized parts of a request. This module
+//! does not depend on `api`, `network` or `wire`.
 
 pub(super) mod authorizer;
 pub(super) mod filter;

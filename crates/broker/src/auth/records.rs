@@ -108,8 +108,8 @@ impl AccessFilter for DeleteRecordsRequest {
 }
 
 impl AccessFilter for InitProducerIdRequest {
-    /// Requires Write on the transactional id. Without one, IdempotentWrite on the cluster or Write
-    /// on any topic is enough (KIP-679).
+    /// Requires the Write permission on the transactional id. A request without a transactional id
+    /// needs IdempotentWrite on the cluster or Write on any topic (KIP-679).
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         let (allowed, error_code) = match &self.transactional_id {
             Some(id) => (

@@ -29,8 +29,9 @@ impl AccessFilter for ApiVersionsRequest {
 }
 
 impl AccessFilter for MetadataRequest {
-    /// Omits topics that the session may not describe from a full listing, and returns an error for
-    /// those requested explicitly. The response does not reveal whether such a topic exists.
+    /// Hides the topics that the session may not describe, without revealing whether they exist.
+    ///
+    /// A listing of all topics omits them. A request that names such a topic gets an error for it.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let named = self.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
         let creates =
@@ -157,8 +158,10 @@ fn name_of(auth: &Authorizer, state: &DeleteTopicState) -> Option<String> {
     state.name.clone().or_else(by_id)
 }
 
-/// Builds the error for a denied deletion. A session that gives a topic id without Describe
-/// permission learns neither the topic's name nor that it exists.
+/// Builds the error entry for a denied topic deletion.
+///
+/// A session that gives a topic id and lacks the Describe permission gets `UNKNOWN_TOPIC_ID`, so it
+/// cannot learn the topic's name or that the topic exists.
 fn refused_state(auth: &Authorizer, state: DeleteTopicState) -> DeletableTopicResult {
     let sees = name_of(auth, &state).is_some_and(|name| auth.may_topic(Operation::Describe, &name));
     let error_code = if sees || state.name.is_some() { TOPIC } else { ErrorCode::UNKNOWN_TOPIC_ID };

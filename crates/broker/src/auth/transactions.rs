@@ -107,9 +107,11 @@ fn not_committed(
 }
 
 impl AccessFilter for DescribeProducersRequest {
-    /// Requires Read, as Kafka does. Internal topics need only Describe, because some cannot be
-    /// read at all and `kafka-transactions find-hanging` queries every topic. The response contains
-    /// no records.
+    /// Requires the Read permission on each topic, as Kafka does.
+    ///
+    /// Internal topics need only Describe, because some of them can never be read and
+    /// `kafka-transactions find-hanging` queries every topic. This is safe because the response
+    /// contains no records.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may = |name: &str| {
             let own = highwater_access::is_internal(name);

@@ -367,8 +367,9 @@ async fn write_plain(
     }
 }
 
-/// Sends as much as the socket accepts, in a single blocking task for any number of slices, because
-/// sending may wait for the disk.
+/// Sends as much of a response as the socket accepts, and returns the unsent part.
+///
+/// Sending log slices may wait for the disk, so one blocking task sends all of them.
 async fn send_slices(mut answer: Answer, writer: &SendfileWriter) -> std::io::Result<Answer> {
     let writer = writer.clone();
     blocking(move || writer.send(&mut answer).map(|()| answer)).await

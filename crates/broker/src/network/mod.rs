@@ -1,5 +1,5 @@
-//! Accepts connections, runs their logins and orders their requests. It may use `api`, `auth` and
-//! `wire`.
+//! Accepts connections, authenticates clients and processes each connection's requests in order.
+//! This module may depend on `api`, `auth` and `wire`.
 
 mod connection;
 pub(super) mod listener;

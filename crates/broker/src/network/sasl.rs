@@ -182,8 +182,8 @@ impl Authenticator {
         }
     }
 
-    /// Returns true if a reauthentication would change the user, which KIP-368 forbids. A login may
-    /// replace a certificate's user.
+    /// Returns true if a reauthentication would change the session's user, which KIP-368 forbids. A
+    /// SASL login may still replace a user that came from a TLS client certificate.
     fn is_another(&self, principal: &Principal) -> bool {
         let session = &self.auth.session;
         session.origin == Origin::Login && session.principal != *principal
@@ -198,8 +198,8 @@ impl Authenticator {
     }
 }
 
-/// Acquires a hashing permit if the next step hashes a password. Hashing takes milliseconds, so its
-/// concurrency is limited.
+/// Acquires a semaphore permit if the next login step hashes a password. Hashing takes
+/// milliseconds, so the number of concurrent hashes is limited.
 async fn turn<'a>(node: &'a Node, login: &Login) -> Option<SemaphorePermit<'a>> {
     match login.is_slow() {
         // The semaphore is never closed.

@@ -13,7 +13,8 @@ use super::memory_pool::Share;
 pub(crate) struct Answer {
     /// The parts that are still unsent.
     pub(crate) parts: VecDeque<Part>,
-    /// Pool memory, held until the response has been written.
+    /// The response's reservation in the shared memory pool, kept until the response has been
+    /// written.
     pub(crate) share: Share,
 }
 
@@ -27,7 +28,8 @@ pub(crate) enum Part {
 }
 
 impl Answer {
-    /// Builds a response from encoded bytes, with log slices inserted at the gaps.
+    /// Builds a response from `encoded`, inserting ranges of log files (`slices`) at the `gaps`
+    /// that the encoder left for record batches.
     pub(crate) fn around(mut encoded: Bytes, gaps: &[Gap], slices: Vec<Vec<Slice>>) -> Self {
         let mut parts = VecDeque::new();
         let mut taken = 0;

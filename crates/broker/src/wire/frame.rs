@@ -25,7 +25,8 @@ const MAX_PREALLOCATION: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
-    /// Pool memory, held until the request has been started.
+    /// The request's reservation in the shared memory pool, kept until the request has been
+    /// started.
     pub(crate) share: Share,
 }
 
@@ -58,7 +59,10 @@ pub(crate) struct FramePolicy {
     pub(crate) rate: MinRate,
 }
 
-/// Reads frames. Its buffer grows with the bytes of this frame or the previous one, not with the declared length.
+/// Reads length-prefixed request frames from a connection.
+///
+/// The buffer grows according to the bytes actually received for the current or previous frame. A
+/// large declared length alone does not allocate memory.
 pub(crate) struct FrameReader<R> {
     source: R,
     buffer: BytesMut,
@@ -111,7 +115,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(Some(self.take(length, share)))
     }
 
-    /// Takes a frame off the buffer as the only owner of its memory, so that the log can stamp a batch in place.
+    /// Removes a complete frame from the read buffer.
+    ///
+    /// The frame becomes the only owner of its memory, so that the log can update a record batch's
+    /// header without copying the batch.
     fn take(&mut self, length: usize, share: Share) -> Frame {
         let mut bytes = self.buffer.split_to(LENGTH + length).freeze();
         if self.buffer.len() < length {
@@ -120,7 +127,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Frame { bytes: bytes.split_off(LENGTH), share }
     }
 
-    /// Waits for a frame's first byte.
+    /// Waits for the first byte of a frame. Returns false if the peer closes the connection first.
     async fn begin(&mut self, policy: &FramePolicy) -> Result<bool, FrameError> {
         if !self.buffer.is_empty() {
             return Ok(true);
@@ -184,9 +191,10 @@ fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
     }
 }
 
-/// Returns the number of bytes to grow a buffer by after `came` bytes were received. Above `FIRST`,
-/// a client must send at least an eighth of the memory that it causes to be allocated. Large
-/// buffers double, which keeps copying linear.
+/// Returns the number of bytes by which the read buffer may grow after `came` bytes were received.
+///
+/// Beyond the first `FIRST` bytes, the growth is at most eight times the bytes received. Large
+/// buffers double, which keeps the cost of copying linear.
 fn growth(came: usize) -> usize {
     came.max(came.saturating_mul(8).clamp(FIRST, CHUNK))
 }

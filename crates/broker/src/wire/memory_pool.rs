@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Accounting granularity in bytes. Smaller amounts are not counted, because the connection limit
-/// bounds them.
+/// The unit in bytes in which the memory pool counts reservations. Smaller buffers are not counted,
+/// because the connection limit bounds their total size.
 const UNIT: usize = 64 << 10;
 
 /// A memory budget shared by all connections.

@@ -40,7 +40,8 @@ impl MinRate {
         self.deadline = self.deadline.and_then(|deadline| deadline.checked_add(time));
     }
 
-    /// Awaits one I/O step, subject to the stall timeout and the deadline.
+    /// Awaits one read or write. Fails with `TooSlow` if the stall timeout or the transfer's
+    /// deadline expires first.
     pub(crate) async fn keep<T>(self, step: impl Future<Output = T>) -> Result<T, TooSlow> {
         let step = timeout(self.stall, step);
         let done = match self.deadline {

@@ -1,4 +1,5 @@
-//! Reads frames and writes responses, within memory and rate limits. It uses no other folder.
+//! Reads request frames and writes responses, within memory and rate limits. This module does not
+//! depend on `api`, `auth` or `network`.
 
 pub(super) mod answer;
 pub(super) mod frame;

@@ -17,8 +17,9 @@ use tokio::net::tcp::OwnedWriteHalf;
 use super::answer::{Answer, Part};
 use crate::counters;
 
-/// A write half that is shared with the blocking thread that sends log slices. Only the current
-/// owner of the response writes, so writes never interleave.
+/// The write half of a plaintext socket, shared with the blocking thread that calls `sendfile`.
+///
+/// Only the task or thread that owns the current response writes, so writes never interleave.
 #[derive(Clone, Debug)]
 pub(crate) struct SendfileWriter(Arc<OwnedWriteHalf>);
 

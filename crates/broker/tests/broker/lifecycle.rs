@@ -18,7 +18,8 @@ async fn address_in_use_error_names_the_address() {
     assert!(error.to_string().contains(&address.to_string()), "{error}");
 }
 
-/// Rules A2 and L9.
+/// Checks that listening on a wildcard address without TLS and authentication requires
+/// `Reach::Anywhere` (rule A2) and an advertised address (rule L9).
 #[tokio::test]
 async fn non_loopback_address_requires_explicit_settings() {
     let server = Server::start().await;

@@ -6,7 +6,8 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use crate::support::client::fetch;
 use crate::support::server::Server;
 
-/// The recorder is thread-local, and the broker's runtime runs on this thread.
+/// Checks the broker's metrics. The metrics recorder is thread-local, so the broker runs on the
+/// test's thread.
 #[tokio::test]
 async fn requests_errors_bytes_and_connections_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();

@@ -66,7 +66,8 @@ async fn every_other_api_is_answered_on_a_connection_that_stays_open() {
     assert!(client.call(0, &ApiVersionsRequest::default()).await.error_code.is_ok());
 }
 
-/// A response without entries would look like success.
+/// Checks that the response has an error entry for each entry of the request. Clients would treat a
+/// response without entries as success.
 #[tokio::test]
 async fn each_entry_of_a_request_gets_the_error() {
     let server = Server::start().await;

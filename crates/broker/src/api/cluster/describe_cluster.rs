@@ -6,7 +6,7 @@ use highwater_protocol::{
 
 use crate::node::Node;
 
-/// Endpoint types. Only the broker type is supported.
+/// Kafka's endpoint type code for brokers, the only type that DescribeCluster supports here.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 

@@ -5,10 +5,11 @@ use highwater_protocol::{Coordinator, ErrorCode, FindCoordinatorRequest, FindCoo
 use crate::dedup_names::once;
 use crate::node::Node;
 
-/// The first version that asks for several keys at once.
+/// The first FindCoordinator version that can look up several groups or transactional ids in one
+/// request.
 const BATCHED_SINCE: i16 = 4;
 
-/// Coordinator key types: group id and transactional id.
+/// The FindCoordinator key type for a group id.
 const GROUP: i8 = 0;
 pub(crate) const TRANSACTION: i8 = 1;
 

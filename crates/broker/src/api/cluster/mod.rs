@@ -1,4 +1,5 @@
-//! Handlers that describe the cluster. Metadata creates topics through `topics`.
+//! Handlers for the requests that describe the cluster. The Metadata handler uses the `topics`
+//! module to create topics automatically.
 
 pub(super) mod api_versions;
 pub(super) mod describe_cluster;

@@ -1,4 +1,4 @@
-//! DescribeGroups.
+//! The handler for DescribeGroups requests.
 
 use highwater_protocol::{DescribeGroupsRequest, DescribeGroupsResponse};
 

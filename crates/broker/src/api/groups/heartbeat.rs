@@ -1,4 +1,4 @@
-//! Heartbeat.
+//! The handler for the Heartbeat requests of group members.
 
 use highwater_protocol::{HeartbeatRequest, HeartbeatResponse};
 

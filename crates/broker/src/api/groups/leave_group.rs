@@ -4,7 +4,7 @@ use highwater_protocol::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 
 use crate::node::Node;
 
-/// The first version that names several members.
+/// The first LeaveGroup version that can remove several members in one request.
 const BATCHED_SINCE: i16 = 3;
 
 pub(crate) fn answer(

@@ -1,4 +1,4 @@
-//! ListGroups.
+//! The handler for ListGroups requests.
 
 use highwater_protocol::{ListGroupsRequest, ListGroupsResponse};
 

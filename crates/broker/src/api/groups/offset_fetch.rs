@@ -5,7 +5,7 @@ use highwater_protocol::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetc
 use crate::auth::groups::not_fetched;
 use crate::node::Node;
 
-/// The first version that asks for several groups.
+/// The first OffsetFetch version that can query several groups in one request.
 const BATCHED_SINCE: i16 = 8;
 /// The first version with a group-level error field.
 const HAS_GROUP_ERROR: i16 = 2;

@@ -27,8 +27,10 @@ pub(crate) fn begin(
     Reply::Fetch(Box::new(move |writer| Box::pin(answer(node, call, request, refused, writer))))
 }
 
-/// Returns the unsent part of the answer. The thread that finds records on disk sends them through
-/// `writer`.
+/// Runs a Fetch request and returns the unsent part of its response.
+///
+/// If `writer` is given, the thread that finds the records on disk also starts sending the
+/// response.
 async fn answer(
     node: Arc<Node>,
     call: Call,
@@ -128,7 +130,9 @@ impl Query {
     }
 
     /// Looks for records and, once there are enough, sends as much of the response as the writer
-    /// accepts. Blocks on disk I/O if the query [is behind](Self::is_behind).
+    /// accepts.
+    ///
+    /// Blocks on disk I/O if a partition [has unread records](Self::is_behind).
     fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
         // A slice never crosses a segment boundary, so one pass may not be enough.
         while self.find() > 0 && !self.is_answered() && self.is_behind() {}

@@ -15,7 +15,8 @@ pub(super) struct FetchBudget {
     pub(super) visible: Visible,
     /// Remaining byte budget across all partitions.
     pub(super) room: usize,
-    /// True if nothing has been found yet, so the first batch may exceed the budget.
+    /// True if the Fetch has found no records yet. The first record batch may then exceed the byte
+    /// limits.
     pub(super) first: bool,
 }
 
@@ -28,8 +29,8 @@ pub(super) struct PartitionFetch {
 struct Source {
     partition: Arc<Partition>,
     watermarks: watch::Receiver<Watermarks>,
-    /// The client's current leader epoch, or -1 for none. Kafka treats every negative value as none
-    /// here.
+    /// The leader epoch that the client sent, or -1 if it sent none. In a Fetch, Kafka treats every
+    /// negative epoch as absent.
     epoch: i32,
     /// The next offset to read.
     next: i64,
@@ -54,8 +55,8 @@ impl PartitionFetch {
         Self { index: asked.partition, source }
     }
 
-    /// Returns true if the next offset is below the visible end, so that a read would return
-    /// records or an error.
+    /// Returns true if the next offset to read is below the end offset that the client may see. A
+    /// read would then return records or an error.
     pub(super) fn is_behind(&self, visible: Visible) -> bool {
         self.source
             .as_ref()
@@ -71,8 +72,8 @@ impl PartitionFetch {
         self.source.as_ref().map_or(0, |source| bytes(&source.found))
     }
 
-    /// Looks for more records and returns the number of additional bytes. Blocks on disk I/O if the
-    /// fetch [is behind](Self::is_behind).
+    /// Looks for more records in the partition and returns the number of additional bytes found.
+    /// Blocks on disk I/O if the partition [has unread records](Self::is_behind).
     pub(super) fn advance(&mut self, terms: FetchBudget) -> usize {
         let Ok(source) = &mut self.source else { return 0 };
         match source.advance(terms) {

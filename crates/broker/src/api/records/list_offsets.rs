@@ -30,7 +30,8 @@ struct OffsetQuery<'a> {
     node: &'a Node,
     version: i16,
     asker: Requester,
-    /// The number of times the request lists each partition that has no response yet.
+    /// The number of times that the request lists each topic partition, used to detect duplicates.
+    /// A partition is removed from the map once it is answered.
     named: HashMap<(&'a str, i32), usize>,
 }
 

@@ -1,4 +1,4 @@
-//! Handlers that write, read and delete records. They may use `topics`.
+//! Handlers that write, read and delete records. They may depend on the `topics` module.
 
 pub(super) mod delete_records;
 pub(super) mod fetch;

@@ -1,12 +1,13 @@
-//! Produce versions 0 to 2. They are advertised because librdkafka otherwise disables compression,
-//! but requests are rejected (KAFKA-18659).
+//! Rejects Produce requests of versions 0 to 2. The broker still advertises these versions, because
+//! librdkafka otherwise disables compression (KAFKA-18659).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_protocol::{ErrorCode, Message, ProduceRequest, Reader, RequestHeader};
 
 use crate::api::call::{Call, Reply, RequestError};
 
-/// The version used to decode these requests. It differs only by a leading transactional id.
+/// The Produce version used to decode requests of versions 0 to 2. Its format only adds a leading
+/// transactional id.
 const READ_AS: i16 = 3;
 /// The encoding of a null transactional id.
 const NO_TRANSACTION: &[u8] = &[0xff, 0xff];

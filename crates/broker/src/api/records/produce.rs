@@ -29,7 +29,7 @@ enum Acks {
     Durable,
 }
 
-/// Request-level values that apply to every partition.
+/// The values of a Produce request that apply to all of its partitions.
 #[derive(Clone, Copy)]
 struct Sender<'a> {
     version: i16,

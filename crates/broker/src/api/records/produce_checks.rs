@@ -40,9 +40,10 @@ fn refused<T>(text: &str) -> Result<T, ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_RECORD, text))
 }
 
-/// Returns true if the response for this error includes the log start offset. Apache Kafka includes
-/// it when the batch's contents were validated, but not when the partition could not accept the
-/// batch.
+/// Returns true if the Produce response for this error includes the log start offset.
+///
+/// Apache Kafka includes the offset for errors from validating a batch's contents. It omits the
+/// offset if the partition could not accept the batch.
 pub(super) fn tells_log_start(error: &LogError) -> bool {
     !matches!(
         error.kafka_code(),

@@ -20,7 +20,8 @@ use crate::node::Node;
 /// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
 
-/// The first version that needs no AddPartitionsToTxn (KIP-890, part 2).
+/// The first Produce version that adds partitions to a transaction without a separate
+/// AddPartitionsToTxn request (KIP-890, part 2).
 const ADDS_SINCE: i16 = 12;
 
 /// The destination and transactional id of a batch to be verified.
@@ -35,7 +36,8 @@ pub(super) struct Claim<'a> {
     pub(super) not_added: Option<ErrorCode>,
 }
 
-/// Adds the partitions of a request's transactional batches to the transaction, if its version requires that.
+/// Adds each partition that receives a transactional batch in this Produce request to the
+/// transaction. Does nothing before Produce version 12.
 pub(super) async fn add_partitions(
     node: &Node,
     version: i16,

@@ -93,8 +93,11 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// Returns the replacement overrides. Existing `highwater.*` settings (holds, owners and flush
-/// policies) are kept unless specified, because Kafka tools do not know them.
+/// Returns a topic's configuration overrides after an AlterConfigs request replaces them with
+/// `new`.
+///
+/// Existing `highwater.*` settings (retention holds, owner and flush policy) are kept unless `new`
+/// sets them, because Kafka tools do not know these settings.
 fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, ApiError> {
     let own = current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
     for (name, value) in own {

@@ -2,9 +2,9 @@
 
 use highwater_log::ConfigEntry;
 
-/// Set for the topic.
+/// The value is a topic-level override.
 pub(super) const TOPIC: i8 = 1;
-/// Set when the broker was started.
+/// The value comes from the broker's startup configuration.
 pub(super) const BROKER: i8 = 4;
 /// The default value.
 pub(super) const DEFAULT: i8 = 5;

@@ -1,4 +1,4 @@
-//! CreateTopics.
+//! The handler for CreateTopics requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;

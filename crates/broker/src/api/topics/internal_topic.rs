@@ -35,8 +35,11 @@ const ALTERABLE_SETTINGS: [&str; 8] = [
     "segment.ms",
 ];
 
-/// Rejects changes to a state topic that could discard coordinator state, or acknowledge it before
-/// it is on disk. Apache Kafka accepts such changes.
+/// Rejects unsafe configuration changes to a coordinator's state topic, although Apache Kafka
+/// accepts them.
+///
+/// A change is unsafe if it could discard coordinator state, or let a write be acknowledged before
+/// it is on disk.
 pub(crate) fn check_settings(
     topic: &str,
     current: &TopicConfig,

@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn: adds the offsets partition to a transaction, so that group offsets can be
-//! committed in it.
+//! AddOffsetsToTxn: adds the partition that stores group offsets to a transaction, so that the
+//! transaction can commit offsets.
 
 use std::sync::Arc;
 

@@ -9,7 +9,8 @@ use crate::node::Node;
 /// The first version that supports `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
-/// The first version that raises the producer's epoch (KIP-890, part 2).
+/// The first EndTxn version that increments the producer's epoch when a transaction ends (KIP-890,
+/// part 2).
 const BUMPS_SINCE: i16 = 5;
 
 pub(crate) async fn answer(node: &Node, version: i16, request: EndTxnRequest) -> EndTxnResponse {

@@ -38,7 +38,8 @@ async fn init(node: &Node, request: InitProducerIdRequest) -> Result<Producer, E
     node.coordinator.transactions().init_producer_id(id, timeout_ms, resumes).await
 }
 
-/// Returns the existing producer that requests an epoch bump, or None for a new producer (KIP-360).
+/// Returns the producer id and epoch that an existing producer sent to request a new epoch
+/// (KIP-360). Returns `None` for a new producer.
 fn resumed(id: i64, epoch: i16) -> Result<Option<Producer>, ErrorCode> {
     match (id, i64::from(epoch)) {
         (NONE, NONE) => Ok(None),

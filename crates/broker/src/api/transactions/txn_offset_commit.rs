@@ -25,7 +25,8 @@ const LOADING_SINCE: i16 = 2;
 /// The first version that supports `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
 
-/// The first version that needs no AddOffsetsToTxn (KIP-890, part 2).
+/// The first TxnOffsetCommit version that needs no preceding AddOffsetsToTxn request (KIP-890, part
+/// 2).
 pub(crate) const ADDS_SINCE: i16 = 5;
 
 /// Adds the offsets partition to the transaction, then commits the offsets.
@@ -48,7 +49,9 @@ async fn add(node: &Node, request: &TxnOffsetCommitRequest) -> Result<(), ErrorC
     transactions.add_for_write(&request.transactional_id, producer, partitions).await
 }
 
-/// Starts the commit. `not_added` is the error of an attempt to add the offsets partition.
+/// Starts a transactional offset commit and returns a future for its response.
+///
+/// `not_added` is the error code if adding the group offsets partition to the transaction failed.
 pub(crate) fn begin(
     node: &Arc<Node>,
     version: i16,

@@ -5,7 +5,7 @@ use super::layout::Step::{
     ForEachValue, Literal, Message, NullString, Since, Skip, SkipString, Zero,
 };
 
-/// An API that is not offered.
+/// A Kafka API that the broker does not implement, with the format of its error response.
 pub(super) struct Api {
     pub(super) key: i16,
     pub(super) name: &'static str,
@@ -42,7 +42,7 @@ const THROTTLE: Step = Zero(4);
 const NULL_STRUCT: Step = Literal(&[0xff]);
 /// Writes the value of an authorized-operations field that means "not computed" (`i32::MIN`).
 const NO_OPERATIONS: Step = Literal(&[0x80, 0, 0, 0]);
-/// Reads an ACL or an ACL filter.
+/// The step that reads past an ACL or an ACL filter in a request.
 const ACL: Step =
     Since(0, &[Skip(1), SkipString, Since(1, &[Skip(1)]), SkipString, SkipString, Skip(2)]);
 
@@ -66,7 +66,8 @@ macro_rules! share_state {
     ($($step:expr),*) => { &[SkipString, each![Echo(16), each![Echo(4), Code, Message $(, $step)*]]] };
 }
 
-/// The first fields of a described group: its error, id, state and two epochs.
+/// The step that writes the first fields of a group description: error code, error message, group
+/// id, state and two epochs.
 const GROUP: Step = Since(0, &[Code, Message, EchoString, EmptyString, Zero(8)]);
 const GROUPS: &[Step] = &[THROTTLE, each_value![GROUP, EmptyString, EmptyArray, NO_OPERATIONS]];
 

@@ -2,7 +2,8 @@
 
 use super::apis::Api;
 
-/// Maximum size of a response. An entry of a response can be much larger than that of its request.
+/// Maximum size in bytes of an error response. The limit is needed because a response entry can be
+/// much larger than the request entry that causes it.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 /// An instruction for building an error response: it reads from the request, writes to the
@@ -13,19 +14,19 @@ pub(super) enum Step {
     Code,
     /// Writes the error message.
     Message,
-    /// Writes this many zero bytes.
+    /// Writes the given number of zero bytes to the response.
     Zero(usize),
-    /// Writes these bytes.
+    /// Writes the given bytes to the response.
     Literal(&'static [u8]),
     EmptyString,
     NullString,
     /// Writes an empty array or byte string.
     EmptyArray,
-    /// Reads this many bytes.
+    /// Skips the given number of bytes in the request.
     Skip(usize),
-    /// Reads a string, or a byte string of a flexible version.
+    /// Skips a string in the request. In flexible versions, this step can also skip a byte string.
     SkipString,
-    /// Reads this many bytes and writes them.
+    /// Copies the given number of bytes from the request to the response.
     Echo(usize),
     EchoString,
     /// Reads an array of structures, and runs the steps for each.
@@ -34,16 +35,18 @@ pub(super) enum Step {
     ForEachValue(&'static [Step]),
     /// Writes an array of the entries that the steps produce.
     Array(&'static [Step]),
-    /// Writes one structure of the enclosing array.
+    /// Runs the nested steps to write one element of the enclosing response array.
     Entry(&'static [Step]),
-    /// Runs the steps from this version on.
+    /// Runs the nested steps only if the request's API version is at least the given version.
     Since(i16, &'static [Step]),
-    /// Runs the steps below this version.
+    /// Runs the nested steps only if the request's API version is below the given version.
     Before(i16, &'static [Step]),
 }
 
-/// Returns the response frame for a request that starts at its correlation id. Returns `None` if the
-/// request is malformed or the response would be too large.
+/// Builds the error response frame for an unsupported API. `request` holds the request bytes from
+/// the correlation id onwards.
+///
+/// Returns `None` if the request is malformed or the response would be too large.
 pub(super) fn respond(api: &Api, version: i16, request: &[u8]) -> Option<Vec<u8>> {
     let mut codec = Codec { api, version, flexible: false, request, out: Vec::new(), entries: 0 };
     // The client id is never a compact string.
@@ -63,7 +66,7 @@ struct Codec<'a> {
     flexible: bool,
     request: &'a [u8],
     out: Vec<u8>,
-    /// Entries written to the innermost array.
+    /// The number of entries written so far to the innermost response array.
     entries: usize,
 }
 

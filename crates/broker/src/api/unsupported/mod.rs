@@ -19,7 +19,8 @@ pub(super) fn is_answered(key: i16, version: i16) -> bool {
     find(key, version).is_some()
 }
 
-/// Answers a request frame. Returns `None` if its API is offered, or its format is unknown.
+/// Builds the error response to a request for an unsupported API. Returns `None` if the broker
+/// implements the API or does not know its response format.
 pub(super) fn answer(frame: &[u8]) -> Option<Result<Reply, RequestError>> {
     let began = Instant::now();
     let [k0, k1, v0, v1, rest @ ..] = frame else { return None };

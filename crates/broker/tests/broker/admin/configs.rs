@@ -143,7 +143,7 @@ async fn appending_an_existing_item_keeps_the_list_order() {
     assert_eq!(result.configs[0].value.as_deref(), Some("compact,delete"));
 }
 
-/// Apache Kafka runs its checks in this order.
+/// Checks that an invalid operation is reported before an empty topic name, as in Apache Kafka.
 #[tokio::test]
 async fn invalid_operation_is_rejected_before_the_topic_name() {
     let server = Server::start().await;
@@ -269,7 +269,8 @@ async fn coordinator_topics_reject_unsafe_changes() {
     }
 }
 
-/// No concurrent change may be lost, especially not a hold.
+/// Checks that no concurrent configuration change is lost. Each of 20 clients adds a retention hold
+/// (`highwater.hold.*`) to the same topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_are_all_applied() {
     let server = Server::start().await;
@@ -288,7 +289,8 @@ async fn concurrent_changes_are_all_applied() {
     assert_eq!(server.log.topic("t").unwrap().config.holds.len(), 20);
 }
 
-/// MirrorMaker 2 copies such settings, and retries forever if one is rejected.
+/// Checks that Kafka settings such as `local.retention.ms` are accepted at their default values.
+/// MirrorMaker 2 copies these settings, and retries forever if one is rejected.
 #[tokio::test]
 async fn settings_that_restate_a_kafka_default_are_accepted_and_not_stored() {
     let server = Server::start().await;

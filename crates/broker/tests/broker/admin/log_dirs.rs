@@ -1,4 +1,4 @@
-//! DescribeLogDirs.
+//! Tests of the DescribeLogDirs API.
 
 use highwater_protocol::{DescribableLogDirTopic, DescribeLogDirsRequest};
 

@@ -1,4 +1,4 @@
-//! Metadata and DescribeCluster.
+//! Tests of the Metadata and DescribeCluster APIs.
 
 use highwater_broker::{AutoCreate, Endpoint};
 use highwater_protocol::{

@@ -1,4 +1,4 @@
-//! Request generator steps for topics and their settings.
+//! Steps of the random comparison test that send requests about topics and their settings.
 
 use highwater_protocol::{
     AlterConfigsRequest, AlterConfigsResource, AlterableConfig, CreatableReplicaAssignment,
@@ -43,8 +43,10 @@ const SETTINGS: [(&str, &str); 24] = [
     ("no.such.setting", "1"),
 ];
 
-/// Settings that retain records with 1970 timestamps in a single segment. A Fetch stops at a
-/// segment boundary, and Kafka rolls segments by record time while Highwater uses the clock.
+/// Topic settings that keep records with 1970 timestamps, all in one segment.
+///
+/// Kafka rolls segments by record time, and Highwater by the clock. A Fetch stops at a segment
+/// boundary, so different boundaries would produce different responses.
 const KEEP: [(&str, &str); 2] = [("retention.ms", "-1"), ("segment.ms", "9000000000000000")];
 
 pub(crate) fn create_topics(pair: &mut Pair, world: &mut World) {

@@ -28,7 +28,8 @@ impl Client {
         self.try_call(version, request).expect("an answer, not the end of the connection")
     }
 
-    /// Like [`Self::call`], but returns None and reconnects if the broker closes the connection.
+    /// Sends a request and waits for its response. Returns `None` and reconnects if the broker
+    /// closes the connection.
     pub(crate) fn try_call<R: Request>(
         &mut self,
         version: i16,

@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 
 use crate::apache::client::Client;
 
-/// The node's id, the same on both sides.
+/// The broker id that both Apache Kafka and Highwater use in these tests.
 pub(crate) const NODE: i32 = 1;
 
 /// Settings of the Kafka node. Retention and compaction run frequently, because some ListOffsets
@@ -39,7 +39,7 @@ const SETTINGS: [&str; 7] = [
 
 static CLUSTERS: LazyLock<RwLock<Clusters>> = LazyLock::new(|| RwLock::new(Clusters::start()));
 
-/// Both running brokers.
+/// The two running brokers under comparison: Apache Kafka and Highwater.
 pub(crate) struct Clusters {
     pub(crate) apache: Apache,
     pub(crate) ours: Ours,

@@ -1,4 +1,5 @@
-//! ListOffsets after compaction: rows 23 and 24.
+//! Tests of ListOffsets after compaction: rows 23 and 24 of the ListOffsets cases in
+//! `docs/reference/kafka-compatibility.md`.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression, DECOMPRESSED_MAX, batches};
@@ -7,8 +8,10 @@ use highwater_protocol::{FetchPartition, FetchRequest, FetchTopic};
 use crate::apache::clusters::{Side, both, fresh};
 use crate::apache::list_offsets::{LATEST, MAX_TIMESTAMP, NOTHING, ask};
 
-/// Settings that compact a closed segment immediately. The file deletion delay is kept, because
-/// without it Apache Kafka closes a file that it is still sending, which closes the connection.
+/// Topic settings that compact a closed segment immediately.
+///
+/// The file deletion delay is not shortened. Without the delay, Apache Kafka closes a file that it
+/// is still sending, and the connection is closed too.
 const COMPACTED: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("min.cleanable.dirty.ratio", "0.0"),
@@ -57,8 +60,8 @@ fn offsets(side: &mut Side, topic: &str) -> Vec<i64> {
     }
 }
 
-/// Waits until compaction removes the record at `gone`. Returns the remaining offsets, and the
-/// max-timestamp and latest lookups.
+/// Waits until compaction removes the record at offset `gone`. Returns the remaining offsets, and
+/// the ListOffsets results for the maximum timestamp and the latest offset.
 fn compacted(
     sent: &[Bytes],
     gone: i64,

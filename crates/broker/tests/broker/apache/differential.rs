@@ -38,7 +38,7 @@ const STEPS: u32 = 2_000;
 
 type Step = fn(&mut Pair, &mut World);
 
-/// Steps with their weights.
+/// The test steps that a random run can choose from, each with its relative frequency.
 type Menu = [(usize, Step)];
 
 const TOPICS_AND_RECORDS: &Menu = &[

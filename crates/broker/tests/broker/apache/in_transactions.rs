@@ -1,4 +1,5 @@
-//! ListOffsets with transactions: rows 15 to 19.
+//! Tests of ListOffsets with transactions: rows 15 to 19 of the ListOffsets cases in
+//! `docs/reference/kafka-compatibility.md`.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression};

@@ -26,9 +26,11 @@ pub(crate) enum Level {
     Committed,
 }
 
-/// Looks up an offset of partition 0 at every version and asserts that the results agree. The
-/// exceptions are versions that do not support the lookup, and versions without a leader epoch in
-/// the response (row 29).
+/// Sends ListOffsets for partition 0 at every API version, asserts that the results agree, and
+/// returns the newest version's result.
+///
+/// A version that does not support the special `timestamp` value must return `UNSUPPORTED_VERSION`.
+/// Versions below 4 return no leader epoch (row 29 in `docs/reference/kafka-compatibility.md`).
 pub(crate) fn ask_as(side: &mut Side, topic: &str, timestamp: i64, level: Level) -> OffsetResult {
     let since = match timestamp {
         -3 => 7,
@@ -160,8 +162,11 @@ fn row_9_the_first_segment_wins_a_tie() {
 
 const STAMPED: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 
-/// Looks up the maximum timestamp in a LogAppendTime topic (rows 10 to 12). Returns the result with
-/// its timestamp zeroed, and whether that timestamp was the append time of a batch in `among`.
+/// Produces `batches` to a LogAppendTime topic on both brokers, and looks up the maximum timestamp.
+///
+/// Returns the result with its timestamp set to 0. The flag is true if the timestamp was the append
+/// time of a batch whose index is in `among`. Covers rows 10 to 12 in
+/// `docs/reference/kafka-compatibility.md`.
 fn stamped(batches: &[Bytes], among: &[usize]) -> (OffsetResult, bool) {
     both(|side| {
         let topic = fresh("row");
@@ -209,7 +214,8 @@ fn row_12_log_append_time_within_a_millisecond() {
     });
 }
 
-/// Rows 20 and 21: the log start offset is in the middle of a segment.
+/// Checks ListOffsets when the log start offset is in the middle of a segment (rows 20 and 21 in
+/// `docs/reference/kafka-compatibility.md`).
 #[test]
 fn row_20_and_21_below_the_log_start() {
     let found = both(|side| {
@@ -296,8 +302,10 @@ fn the_special_timestamps_of_tiered_storage() {
     assert_eq!(found, [Ok((0, -1, 0)), NOTHING, NOTHING]);
 }
 
-/// Every row also covers row 29: [`ask_as`] decodes versions 1 to 3, whose responses have no leader
-/// epoch. An extra epoch would appear as trailing bytes.
+/// Checks that ListOffsets responses of versions 1 to 3 have no leader epoch.
+///
+/// Every test that calls [`ask_as`] also checks this, because an extra epoch would appear as
+/// trailing bytes.
 #[test]
 fn row_29_old_answers_have_no_leader_epoch() {
     let found = both(|side| {

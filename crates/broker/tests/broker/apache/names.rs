@@ -1,5 +1,5 @@
 //! Maps broker-generated topic, producer and member ids to placeholders. Placeholders are numbered
-//! in order of first appearance, so they are the same for both brokers.
+//! in order of first appearance, so they are the same for Apache Kafka and Highwater.
 
 use bytes::Bytes;
 use highwater_protocol::records::{Batch, DECOMPRESSED_MAX, HEADER_SIZE, TimestampType, batches};
@@ -128,7 +128,7 @@ fn unpacked(batch: &Batch) -> Bytes {
 #[derive(Clone, Copy)]
 pub(crate) enum Stored {
     AsSent,
-    /// Recompressed, so the size depends on the broker's compressor.
+    /// The broker recompresses each batch, so the stored size depends on the broker's compressor.
     Anew,
 }
 

@@ -33,7 +33,8 @@ pub(crate) struct Pair {
 
 struct ComparedBroker {
     side: Side,
-    /// A second connection, for a request whose response depends on other requests.
+    /// A second connection to the broker, for a request that stays pending until other requests
+    /// have been sent.
     other: Client,
     names: Names,
     /// True if requests are retried on `CONCURRENT_TRANSACTIONS`.
@@ -118,7 +119,8 @@ impl Pair {
         }
     }
 
-    /// Like [`Self::ask`], but retries while the previous transaction is still completing.
+    /// Sends a request to both brokers and compares the responses. Retries while the previous
+    /// transaction is still completing.
     pub(crate) fn ask_settled<R>(
         &mut self,
         operation: &'static str,
@@ -231,9 +233,10 @@ impl Pair {
         }
     }
 
-    /// Waits until appended records are visible. Apache Kafka shows them immediately. With
-    /// `flush=durable`, Highwater shows them after the fsync, which an `acks=1` response does not
-    /// wait for.
+    /// Waits until appended records are visible to consumers.
+    ///
+    /// Apache Kafka shows them immediately. With `flush=durable`, Highwater shows them only after
+    /// the fsync, which can finish after an `acks=1` response.
     pub(crate) fn until_shown(&mut self, topic: &str, partition: i32) {
         let Some(partition) = self.log.partition(topic, partition) else { return };
         self.ours.side.until("what was appended is shown", |_| {
@@ -304,9 +307,12 @@ impl Pair {
         }
     }
 
-    /// Waits until Apache Kafka's broker has applied its controller's changes, which it does in
-    /// order. Once a first barrier topic exists, all earlier changes have been seen. Once a second
-    /// exists, they have been applied.
+    /// Waits until Apache Kafka's broker has applied all earlier metadata changes from its
+    /// controller.
+    ///
+    /// The broker processes changes in order, so this function creates two temporary topics in
+    /// turn. Once the first topic exists, the broker has seen the earlier changes. Once the second
+    /// exists, it has applied them.
     pub(crate) fn until_taken_in(&mut self) {
         for name in ["barrier-1", "barrier-2"] {
             let topic = CreatableTopic {

@@ -1,4 +1,4 @@
-//! Request generator steps that produce valid and invalid batches.
+//! Steps of the random comparison test that produce valid and invalid record batches.
 
 use bytes::Bytes;
 use highwater_protocol::records::{BatchBuilder, Compression};
@@ -32,7 +32,7 @@ enum Flaw {
     Count,
     /// The last offset is one more than the record count implies.
     LastOffset,
-    /// The count and last offset agree, but the batch has fewer records (or more, for `More`).
+    /// The batch has fewer records than its header's record count and last offset declare.
     Fewer,
     More,
     Control,
@@ -76,7 +76,8 @@ struct Sequence {
 /// Timestamp, key and value.
 type Record = (i64, Option<&'static [u8]>, Option<Vec<u8>>);
 
-/// A batch description without broker-specific ids.
+/// A description of a record batch to produce. It has no broker-assigned ids, so the batch can be
+/// built for either broker.
 #[derive(Clone, Debug)]
 struct Plan {
     codec: Compression,

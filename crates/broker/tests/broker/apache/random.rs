@@ -1,6 +1,6 @@
 //! A seeded random number generator.
 
-/// SplitMix64.
+/// A seeded pseudorandom number generator that uses the SplitMix64 algorithm.
 pub(crate) struct Random(u64);
 
 impl Random {

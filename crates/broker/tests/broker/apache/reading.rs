@@ -1,4 +1,4 @@
-//! Request generator steps that fetch records, look up offsets and delete records.
+//! Steps of the random comparison test that fetch records, look up offsets and delete records.
 
 use highwater_protocol::records::batches;
 use highwater_protocol::{
@@ -56,8 +56,10 @@ pub(crate) fn fetch(pair: &mut Pair, world: &mut World) {
     pair.ask("Fetch", version, |_| request.clone());
 }
 
-/// Chooses the partitions for one Fetch. A topic with broker-specific segments or sizes is fetched
-/// alone, because the space that it leaves for other partitions differs between the brokers.
+/// Chooses the partitions for one Fetch request.
+///
+/// Some topics have different segments or batch sizes on the two brokers. Such a topic is fetched
+/// alone, because it would leave each broker a different byte budget for other partitions.
 fn fetchable(world: &mut World) -> Vec<(String, i32)> {
     let mut asked = world.partitions(3);
     if let Some(at) = asked.iter().position(|(topic, _)| keeps_settings(topic)) {

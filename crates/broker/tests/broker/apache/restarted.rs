@@ -47,9 +47,11 @@ fn prepared() -> Vec<Prepared> {
 struct Answers {
     before: BTreeMap<&'static str, [OffsetResult; 2]>,
     after: BTreeMap<&'static str, [OffsetResult; 2]>,
-    /// Row 31: the requested epoch relative to the current leader epoch, and the result.
+    /// Pairs of a requested leader epoch, relative to the current epoch, and its ListOffsets result
+    /// (row 31 in `docs/reference/kafka-compatibility.md`).
     fenced: Vec<(i32, OffsetResult)>,
-    /// Row 28: the OffsetForLeaderEpoch result for epoch 0.
+    /// The OffsetForLeaderEpoch result for epoch 0 (row 28 in
+    /// `docs/reference/kafka-compatibility.md`).
     first_epoch: (i32, i64),
 }
 

@@ -11,7 +11,7 @@ use crate::apache::names::Names;
 use crate::apache::pair::Pair;
 use crate::apache::world::World;
 
-/// API versions that support static membership.
+/// The JoinGroup version that this module sends. It supports static membership.
 const JOIN: i16 = 7;
 const SYNC: i16 = 5;
 const LEAVE: i16 = 5;
@@ -44,7 +44,7 @@ pub(crate) fn second_member(pair: &mut Pair, world: &mut World) {
     world.members.0.insert(group.to_owned(), staying);
 }
 
-/// Syncs both members, with the first as the leader that assigns the work.
+/// Sends SyncGroup for two group members. `first` is the leader and supplies the assignment.
 fn share(pair: &mut Pair, group: &str, first: &Member, second: &Member) {
     pair.ask_beside(SYNC, |names| assignment(group, second, &[], names));
     sync(pair, group, first, &[first, second]);

@@ -74,11 +74,11 @@ struct Check {
 /// The way in which the two outputs are compared.
 #[derive(Clone, Copy)]
 enum Output {
-    /// Identical, except for ids and node numbers.
+    /// The tool's output must be identical for both brokers, except for ids and node numbers.
     Same,
-    /// Identical after all numbers are removed.
+    /// The tool's output must be identical for both brokers after all numbers are removed.
     SameButNumbers,
-    /// Both outputs contain this text.
+    /// The tool's output must contain the given text for both brokers.
     Says(&'static str),
 }
 

@@ -1,4 +1,5 @@
-//! Request generator steps for transactions, mixing both transaction protocol versions.
+//! Steps of the random comparison test that send transaction requests, mixing versions 1 and 2 of
+//! the transaction protocol.
 
 use std::collections::HashMap;
 
@@ -297,8 +298,8 @@ fn ended(pair: &mut Pair, world: &mut World, id: &str) {
     places.iter().for_each(|(name, index)| pair.until_shown(name, *index));
 }
 
-/// Timeout of a transaction that is meant to expire. It is longer than the requests that start the
-/// transaction take.
+/// The timeout in milliseconds of a transaction that the test lets expire. It leaves enough time
+/// for the requests that start the transaction.
 const SHORT_MS: i32 = 2_000;
 const LONG_MS: i32 = 600_000;
 

@@ -1,5 +1,7 @@
-//! The request generator's model of the broker state, built from Apache Kafka's responses. It only
-//! keeps most requests meaningful, and is not used to check responses.
+//! The random request generator's model of the broker state, built from Apache Kafka's responses.
+//!
+//! The generator uses the model to make most requests valid. The model is not used to check
+//! responses.
 
 use std::collections::{BTreeMap, HashMap};
 

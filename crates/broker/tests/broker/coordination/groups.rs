@@ -260,7 +260,8 @@ async fn committed_offsets_survive_a_restart_until_deleted() {
     assert_eq!(fetched(&mut client, 9, "c").await.0, -1, "another topic of the same name");
 }
 
-/// Apache Kafka also removes such groups only in a periodic check.
+/// Checks that a group without committed offsets remains until the periodic expiry check, as in
+/// Apache Kafka.
 #[tokio::test]
 async fn group_without_offsets_remains_until_the_expiry_check() {
     let server = Server::start().await;

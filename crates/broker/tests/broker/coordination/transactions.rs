@@ -285,7 +285,8 @@ async fn an_open_transaction_survives_a_restart() {
     assert_eq!(committed(&server, "t").await.last_stable_offset, 3);
 }
 
-/// A deleted topic needs no marker.
+/// Checks that a transaction can commit after one of its topics was deleted. The deleted topic
+/// needs no commit marker.
 #[tokio::test]
 async fn deleted_topic_does_not_block_a_commit() {
     let server = Server::start().await;
@@ -446,7 +447,8 @@ async fn offsets_are_committed_only_into_an_open_transaction() {
     assert_eq!(after, ErrorCode::TRANSACTION_ABORTABLE, "it is over");
 }
 
-/// The total size of transaction state is limited. Ended transactions release their share.
+/// Checks that the total size of transaction state is limited, and that ending a transaction frees
+/// its part of the limit.
 #[tokio::test]
 async fn transaction_state_size_is_limited() {
     let transactions = TransactionsConfig {

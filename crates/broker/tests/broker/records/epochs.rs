@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch.
+//! Tests of the OffsetForLeaderEpoch API.
 
 use highwater_protocol::{
     EpochEndOffset, ErrorCode, OffsetForLeaderEpochRequest, OffsetForLeaderPartition,

@@ -228,9 +228,11 @@ async fn a_poll_of_many_partitions_wakes_for_any() {
     assert_eq!(records(&response.responses[0].partitions[49]).len(), 1);
 }
 
-/// The limit is one connection, so the next client is served only after the polling client's
-/// connection is closed. That client exceeds the in-flight limit, so the broker is not reading when
-/// it disconnects.
+/// Checks that a waiting Fetch ends when its client disconnects.
+///
+/// The broker allows one connection, so a second client is served only after the first connection
+/// is closed. The first client exceeds the in-flight request limit, so the broker is not reading
+/// requests when that client disconnects.
 #[tokio::test]
 async fn long_poll_ends_when_the_client_disconnects() {
     let server = Server::start_with(|config| {

@@ -101,8 +101,8 @@ async fn row_9_the_first_segment_wins_a_tie() {
     assert_eq!(client.found("t", MAX_TIMESTAMP).await, (4, 9, 0));
 }
 
-/// Starts a server with a LogAppendTime topic whose batches were appended at the given times (rows
-/// 10 to 12).
+/// Starts a server with a LogAppendTime topic whose batches were appended at the given times. Used
+/// for rows 10 to 12 of the ListOffsets cases in `docs/reference/kafka-compatibility.md`.
 async fn taken_in(batches: &[(i64, &[i64])]) -> (Server, Client) {
     let server = Server::start().await;
     let stamped = ("message.timestamp.type", "LogAppendTime");

@@ -1,4 +1,4 @@
-//! Produce and InitProducerId.
+//! Tests of the Produce and InitProducerId APIs.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_protocol::records::{BatchBuilder, Compression};
@@ -210,7 +210,8 @@ async fn produce_versions_0_to_2_are_rejected() {
     }
 }
 
-/// Rule L1: before the fsync, `acks=1` is acknowledged, `acks=all` is not, and readers see nothing.
+/// Checks that `acks=all` responses and consumers wait for the fsync, and that `acks=1` responses
+/// do not (rule L1).
 #[tokio::test]
 async fn acks_all_and_visibility_wait_for_the_fsync() {
     let server = Server::without_flush().await;

@@ -314,7 +314,8 @@ async fn open_listener_protects_internal_topics() {
     assert_eq!(create(&mut client, "shop2").await, NONE);
 }
 
-/// Rule R2: a trail has one writer, and only an administrator can change its owner.
+/// Checks that only a topic's owner can write to it, and that only an administrator can change the
+/// owner (rule R2).
 #[tokio::test]
 async fn owned_topic_rejects_other_writers() {
     let grants = ["all topic *"];

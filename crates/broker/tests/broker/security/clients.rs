@@ -1,5 +1,5 @@
-//! A third-party client over TLS, with each authentication method. `make compat` tests them all
-//! without TLS.
+//! Tests a third-party Kafka client over TLS with each authentication method. `make compat` covers
+//! authentication without TLS.
 
 use std::process::Command;
 

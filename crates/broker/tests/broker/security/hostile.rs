@@ -268,8 +268,11 @@ async fn repeated_names_are_answered_once() {
     assert_eq!(answer.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>(), 2);
 }
 
-/// The coordinators' topics store names with a 16-bit length. A longer name would be truncated, so
-/// after a restart its acknowledged state would be lost or belong to another name.
+/// Checks that a name is rejected if it does not fit the 16-bit length field of the coordinators'
+/// topics.
+///
+/// A longer name would be stored truncated. After a restart, its acknowledged state would be lost
+/// or would belong to another name.
 #[tokio::test]
 async fn name_too_long_to_store_is_rejected() {
     let server = Server::start().await;

@@ -169,7 +169,8 @@ async fn repeated_login_failures_are_throttled() {
     }
 }
 
-/// Concurrent guesses get no more attempts than sequential ones.
+/// Checks that guessing passwords concurrently gives a client no more login attempts than guessing
+/// sequentially.
 #[tokio::test]
 async fn concurrent_password_guesses_are_throttled() {
     let users = TestUsers::new().with("ann", &[]);

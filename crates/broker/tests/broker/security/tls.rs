@@ -257,7 +257,8 @@ fn unusable_tls_file_errors_name_the_file() {
     assert!(said.contains("no PEM private key") && !said.contains("s3cret"), "{said}");
 }
 
-/// Rule A2.
+/// Checks that, by default, a broker listens on a non-loopback address only if both TLS and
+/// authentication are enabled (rule A2).
 #[tokio::test]
 async fn non_loopback_address_requires_tls_and_authentication() {
     let folder = Folder::new(&Authority::new("ca"));

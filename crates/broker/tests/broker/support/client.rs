@@ -56,15 +56,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         self.correlation_id
     }
 
-    /// Like [`Self::send`], but ignores errors, because the broker may have closed the connection.
+    /// Sends a request and ignores write errors, because the broker may have closed the connection.
     pub(crate) async fn try_send<R: Request>(&mut self, version: i16, request: &R) {
         let mut out = BytesMut::new();
         frame::encode_request(&mut out, version, 1, Some("test"), request);
         let _ = self.stream.write_all(&out).await;
     }
 
-    /// Waits until the broker has started all requests sent so far. Requests start in order, so it
-    /// sends one more record and waits for it to appear.
+    /// Waits until the broker has started all requests sent so far on this connection.
+    ///
+    /// Requests start in order, so this method produces one record to a new topic and waits for
+    /// that record to appear.
     pub(crate) async fn begun(&mut self, server: &Server) {
         let mut witness = server.topic("witness").watermarks();
         self.send(9, &produce("witness", 0, plain(&[1]))).await;

@@ -29,7 +29,7 @@ impl Server {
         Self::start_in(tempfile::tempdir().unwrap(), config.into()).await
     }
 
-    /// Starts with other group settings.
+    /// Starts a test broker with the given group coordinator settings.
     pub(crate) async fn with_groups(groups: GroupSettings) -> Self {
         Self::with_coordinators(CoordinatorConfig { groups, ..CoordinatorConfig::default() }).await
     }

@@ -1,4 +1,5 @@
-//! Barriers and stale tables.
+//! Tests of the REST barrier request, which waits until a connector has delivered the source's
+//! committed changes, and of the reporting of stale tables.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::support::trail;
 
 const PATH: &str = "/highwater/v1/connectors/a/barrier";
 
-/// Checks that the trail has every committed event before the offset of a barrier's answer.
+/// Asserts that the trail topic has every committed source event, and that all its records precede
+/// the offset in the barrier response `answer`.
 async fn assert_complete(bench: &Bench, answer: &Value) {
     let offset: i64 = answer["offset"].as_str().unwrap().parse().unwrap();
     let records = trail::all(&bench.reader, "shop").await;

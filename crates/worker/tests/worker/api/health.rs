@@ -10,7 +10,7 @@ use crate::support::bench::{Bench, WAIT_TIMEOUT, config};
 use crate::support::gate::Gate;
 use crate::support::source::{Server, lasting};
 
-/// Kafka Connect's health messages.
+/// The message that Kafka Connect's `GET /health` returns for a healthy worker.
 const HEALTHY: &str = "Worker has completed startup and is ready to handle requests.";
 const STUCK: &str =
     "Worker was unable to handle this request and may be unable to handle other requests. ";

@@ -17,7 +17,8 @@ async fn running(api: &Api) {
     api.until_task("a", "RUNNING").await;
 }
 
-/// Returns a status without its `highwater` members.
+/// Returns a connector's status JSON without the `highwater` fields, leaving only Kafka Connect's
+/// fields.
 fn connects(mut status: Value) -> Value {
     let strip = |part: &mut Value| drop(part.as_object_mut().unwrap().remove("highwater"));
     strip(&mut status["connector"]);

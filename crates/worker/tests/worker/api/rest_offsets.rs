@@ -27,8 +27,8 @@ async fn patch(life: &TestWorker, query: &str, body: Value) -> Answer {
     life.api.call(Method::PATCH, &format!("{PATH}{query}"), Some(body)).await
 }
 
-/// Returns the stored offsets without the `highwater` member, and whether that member had a
-/// `last_change`.
+/// Returns the connector's stored offsets as JSON, without the `highwater` field. The flag is true
+/// if that field had a `last_change`.
 async fn stored(life: &TestWorker) -> (Value, bool) {
     let mut answer = life.api.get(PATH).await.expect(200);
     let entry = answer["offsets"][0].as_object_mut().unwrap();

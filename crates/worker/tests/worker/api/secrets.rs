@@ -1,4 +1,5 @@
-//! Secrets by reference: resolved only where they are used, and never stored or shown (rule A4).
+//! Tests that a secret referenced in a configuration is resolved only where it is used, and is
+//! never stored or shown (rule A4).
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Configuration changes take effect exactly when they are in the log.
+//! Tests that a connector configuration change takes effect if and only if it was written to the
+//! configuration topic.
 
 use std::time::Duration;
 

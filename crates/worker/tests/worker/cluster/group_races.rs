@@ -1,5 +1,5 @@
-//! Races in a worker group, in their worst order. The tests control the group coordinator, the
-//! clock and the stopping of tasks.
+//! Tests of race conditions in a worker group. Each test forces the worst order of events by
+//! controlling the group coordinator, the clock and the stopping of tasks.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,7 +26,8 @@ const REBALANCE: Duration = Duration::from_secs(20);
 const REBALANCING: &str =
     "Cannot complete request because of a conflicting operation (e.g. worker rebalance)";
 
-/// A worker's clock, its group, and its log.
+/// The fixture for one worker: a test clock, a scripted group coordinator and a broker with its
+/// log.
 struct Scene {
     clock: Clock,
     group: Group,
@@ -74,14 +75,15 @@ impl Scene {
         life
     }
 
-    /// Returns the end offset of a part's topic.
+    /// Returns the end offset of the topic written by the fake source's task named `part`.
     async fn end(&self, part: &str) -> i64 {
         let topic = format!("shop.{part}.t");
         let latest = self.bench.reader.list_offset(&topic, 0, OffsetSpec::Latest).await;
         latest.unwrap().unwrap().offset
     }
 
-    /// Commits a source transaction, and waits until the part's topic has grown.
+    /// Commits a transaction in the fake source, and waits until the task named `part` has written
+    /// more records to its topic.
     async fn grows(&self, part: &str) {
         let before = self.end(part).await;
         self.bench.server.state().committed += 1;
@@ -101,7 +103,7 @@ fn parted(parts: &str) -> Value {
     config
 }
 
-/// Returns an assignment of connector `a` and these of its tasks.
+/// Returns a worker assignment that contains connector `a` and its tasks with the ids in `tasks`.
 fn a(tasks: Range<usize>) -> Value {
     json!({ "connectors": ["a"], "tasks": { "a": tasks.collect::<Vec<_>>() } })
 }
@@ -116,8 +118,10 @@ fn running(status: &Value) -> usize {
     tasks.into_iter().flatten().filter(|task| task["state"] == "RUNNING").count()
 }
 
-/// Sends the heartbeat error `word` while the worker is stopping revoked work. Checks that it then
-/// rejoins exactly once, claiming `claimed`.
+/// Answers heartbeats with the error code `word` while the worker is stopping a revoked task.
+///
+/// Asserts that the worker then rejoins the group exactly once, and reports `claimed` as its
+/// current assignment.
 async fn word_before_a_join(word: ErrorCode, claimed: Value) {
     let scene = Scene::start().await;
     let life = scene.follower("x,y").await;

@@ -136,7 +136,7 @@ async fn workers_share_tasks_and_any_of_them_answers() {
     one.worker.shutdown().await;
 }
 
-/// Returns the workers that this worker's doctor reports as unreachable.
+/// Returns the workers that the `doctor` diagnostics of the worker `life` report as unreachable.
 async fn unreached(life: &TestWorker) -> Vec<String> {
     let found: Vec<Finding> = life.worker.examine().await;
     let found = found.into_iter().filter(|finding| finding.code == "WORKER_UNREACHED");

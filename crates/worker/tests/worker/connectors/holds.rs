@@ -18,7 +18,7 @@ fn hold() -> Hold {
     }
 }
 
-/// Waits until the status reports what the source retains.
+/// Waits until the connector's status reports the resources that the source system retains for it.
 async fn held(life: &TestWorker) -> Value {
     let ours = |status: &Value| status["connector"]["highwater"].get("hold").cloned();
     ours(&life.api.until("a", |status| ours(status).is_some()).await).unwrap()

@@ -56,7 +56,8 @@ async fn statuses(bench: &Bench) -> BTreeMap<String, Value> {
     statuses
 }
 
-/// Returns the sorted names of the parts started since start number `since`.
+/// Returns the sorted `parts` names of the fake source's tasks that have started, skipping the
+/// first `since` starts.
 fn started(bench: &Bench, since: usize) -> Vec<String> {
     let state = bench.server.state();
     let mut parts: Vec<_> =

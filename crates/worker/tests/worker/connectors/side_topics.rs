@@ -1,4 +1,5 @@
-//! A connector's side topics: created before it starts, and read back.
+//! Tests of a connector's auxiliary (side) topics, such as a journal. They are created before the
+//! connector starts, and its tasks can read them back.
 
 use highwater_connector::OwnRecord;
 use serde_json::json;

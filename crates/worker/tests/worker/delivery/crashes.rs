@@ -1,5 +1,5 @@
-//! Rule P1 across crashes: nothing is lost, and exactly the records that no stored offset covers
-//! are sent again.
+//! Tests of delivery across worker crashes (rule P1). No record is lost, and only the records after
+//! the last stored offset are sent again.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -17,8 +17,8 @@ fn lives() -> u64 {
     highwater_testkit::rounds(20).into()
 }
 
-/// Asserts that the trail is complete and in order, and that each run resumed at a safe stored
-/// offset.
+/// Asserts that `rows` contains every source event in order, and that each task start resumed at
+/// its stored offset without skipping an event.
 pub(crate) fn check(rows: &[Row], server: &Server) {
     let mut seen = HashSet::new();
     let first: Vec<_> =

@@ -123,8 +123,8 @@ async fn older_of_two_workers_with_the_same_ids_is_fenced_and_fails() {
     assert!(of_the_older.map(|row| row.place.tx).max() < Some(5), "the zombie got through");
 }
 
-/// Starts a connector with a transaction timeout of one second, and a source transaction that takes
-/// longer.
+/// Starts a connector whose Kafka transaction timeout is one second, with a source transaction that
+/// takes longer to read.
 async fn hesitant(which: &str, give_up_after: &str) -> (Bench, TestWorker) {
     let bench = Bench::start(Server::new(6, 1)).await;
     let slow = |event, millis| (EventPosition { tx: 3, event }, Duration::from_millis(millis));

@@ -1,4 +1,5 @@
-//! Rule P4 at startup: when a generation continues, and when a new one is created and stored.
+//! Tests whether a starting connector keeps the generation id of its records, or creates and stores
+//! a new one (rule P4).
 
 use highwater_connector::{GENERATION_HEADER, Generation, GenerationMark};
 use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};

@@ -21,8 +21,8 @@ async fn delivered(bench: &Bench) -> usize {
     trail::rows(&bench.reader, "shop").await.len()
 }
 
-/// Starts a new worker, and asserts that the connector fails with `LOG_BEHIND_OFFSETS`. Also
-/// returns the trace.
+/// Starts a new worker, and asserts that the connector fails with `LOG_BEHIND_OFFSETS`. Returns the
+/// worker and the failure's trace text.
 async fn stops(bench: &Bench) -> (TestWorker, String) {
     let starts = bench.server.state().starts.len();
     let life = bench.life().await;

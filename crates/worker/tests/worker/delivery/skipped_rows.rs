@@ -52,7 +52,8 @@ async fn start(config: Value, script: impl FnOnce(&Server)) -> (Bench, TestWorke
     (bench, life)
 }
 
-/// Waits until the position after the record is stored, and the status counts the row.
+/// Waits until the source offset after transaction 0 is stored and the task's status reports one
+/// skipped row.
 async fn passed(bench: &Bench, life: &TestWorker) {
     let mut tells = bench.server.tells.subscribe();
     let stored =

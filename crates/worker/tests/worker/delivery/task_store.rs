@@ -1,4 +1,5 @@
-//! The calls that a source makes on its store: reading back, and starting a generation.
+//! Tests of the `TaskStore` methods that a source task calls to read its records back and to start
+//! a new generation.
 
 use std::ops::ControlFlow;
 use std::time::Duration;

@@ -47,7 +47,7 @@ impl Barrier {
         }
     }
 
-    /// [`Self::pass`] for code that blocks its thread.
+    /// Blocks the calling thread while the barrier is closed.
     pub(crate) fn pass_blocking(&self) {
         if self.0.borrow().closed {
             Handle::current().block_on(self.pass());

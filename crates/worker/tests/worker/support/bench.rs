@@ -38,7 +38,8 @@ impl Bench {
         Self::start_as(BrokerSettings::default(), server).await
     }
 
-    /// Starts a bench whose group requests are answered by `group`.
+    /// Starts the test broker and log, with group requests answered by the scripted coordinator
+    /// `group`.
     pub(crate) async fn start_behind(group: &Group, server: Server) -> Self {
         let (host, port) = (group.address.ip().to_string(), group.address.port());
         let mut config = BrokerConfig::local();
@@ -243,7 +244,8 @@ impl Api {
         self.call(Method::PUT, path, None).await
     }
 
-    /// Requests a barrier, and returns the first answer that is neither a wait nor a rebalance.
+    /// Polls a connector's REST barrier endpoint. Returns the first response that has neither the
+    /// state `waiting` nor HTTP status 409 (rebalance in progress).
     pub(crate) async fn barrier(&self, name: &str) -> Answer {
         let (path, mut ticket) = (format!("/highwater/v1/connectors/{name}/barrier"), Value::Null);
         let ended = async {
@@ -265,7 +267,8 @@ impl Api {
         self.call(Method::POST, "/connectors", Some(body)).await
     }
 
-    /// Waits until the status satisfies `is`, and returns it.
+    /// Waits until the status of connector `name` satisfies the predicate `is`, and returns that
+    /// status.
     pub(crate) async fn until(&self, name: &str, is: impl Fn(&Value) -> bool) -> Value {
         let deadline = Deadline::start();
         loop {

@@ -35,7 +35,7 @@ impl Clock {
         Self(speed)
     }
 
-    /// Waits for `time` at the faster speed.
+    /// Sleeps for `time` on the test clock, which runs `FAST` times faster during the sleep.
     pub(crate) async fn pass(&self, time: Duration) {
         self.0.store(FAST, Ordering::Relaxed);
         sleep(time).await;

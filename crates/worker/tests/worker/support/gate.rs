@@ -1,5 +1,5 @@
-//! A writer that blocks at a chosen offset write, to simulate a kill at that point, or before it
-//! writes configuration records.
+//! A Kafka writer that tests can block. It blocks forever at a chosen offset write, to simulate a
+//! kill at that point. It can also pause before writing configuration records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,10 +11,11 @@ use tokio::sync::watch;
 
 use crate::support::barrier::Barrier;
 
-/// Allows a number of offset writes, and blocks the next.
+/// A test control that lets a worker store source offsets a given number of times, then blocks all
+/// later offset writes forever.
 #[derive(Clone)]
 pub(crate) struct Gate {
-    /// The barrier before writes to the configuration topic.
+    /// A barrier that blocks writes to the configuration topic while it is closed.
     pub(crate) configs: Barrier,
     left: Arc<AtomicUsize>,
     reached: Arc<watch::Sender<bool>>,

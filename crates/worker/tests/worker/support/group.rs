@@ -42,7 +42,8 @@ struct Said {
 
 /// A pending join request, which the test answers.
 pub(crate) struct Join {
-    /// The work that the worker claims to own.
+    /// The connectors and tasks that the worker reports as its current assignment in the join
+    /// request.
     pub(crate) has: Value,
     metadata: Bytes,
     said: Arc<Said>,
@@ -99,8 +100,11 @@ impl Group {
         self.said.beat.send_replace(code);
     }
 
-    /// Waits for `count` more heartbeats. Three ensure that the worker has seen a new code: the
-    /// first may have been in flight, and the third follows the second's response.
+    /// Waits for `count` more heartbeat requests from the worker.
+    ///
+    /// After three heartbeats, the worker has seen a newly set error code. The first may already
+    /// have been in flight. The second receives the code, and the third is sent after that
+    /// response.
     pub(crate) async fn beats(&self, count: usize) {
         let mut beats = self.said.beats.subscribe();
         let goal = *beats.borrow() + count;

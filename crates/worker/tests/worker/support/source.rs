@@ -1,7 +1,8 @@
-//! A fake source with a known history: transaction `n` has `size(n)` events, in one lane and one
-//! table.
+//! A fake source connector with a predictable history: transaction `n` has `size(n)` events, all
+//! for one table.
 //!
-//! Its server records the positions confirmed to it, so that tests can check them.
+//! The fake `Server` records each position that the worker confirms as stored, so that tests can
+//! check the positions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -74,24 +75,26 @@ pub(crate) struct Started {
     pub(crate) offset: Option<SourceOffset>,
     pub(crate) generation: Generation,
     pub(crate) tables: usize,
-    /// The part of the source that the task reads.
+    /// The task's value of the `parts` setting. The fake connector creates one task for each name
+    /// in that setting.
     pub(crate) part: String,
     /// The password that the task received.
     pub(crate) password: String,
     /// The records read back from the journal topic.
     pub(crate) journal: Vec<OwnRecord>,
-    /// The last position confirmed before this start.
+    /// The last position that the worker had confirmed to the source as stored before this task
+    /// started.
     pub(crate) told: Option<EventPosition>,
 }
 
 /// The fake server's data, scripted behaviour and recorded calls.
 #[derive(Default)]
 pub(crate) struct State {
-    /// Transactions below this one are committed.
+    /// The number of committed source transactions. Transactions are numbered from 0.
     pub(crate) committed: u64,
     /// Maximum number of events per poll.
     pub(crate) batch: u64,
-    /// Every start, in order.
+    /// The arguments of every successful task start, in order.
     pub(crate) starts: Vec<Started>,
     /// Every position that was confirmed as stored, in order.
     pub(crate) told: Vec<EventPosition>,
@@ -105,9 +108,10 @@ pub(crate) struct State {
     pub(crate) refusal: Option<OffsetDecision>,
     /// The offset changes that the source was asked to validate.
     pub(crate) asked: Vec<OffsetChange>,
-    /// The result of a retention query.
+    /// The result that `SourceConnector::hold` returns: the resources that the source retains for
+    /// the connector, or an error.
     pub(crate) hold: Option<Result<Hold, ConnectorError>>,
-    /// The offsets passed to each release request.
+    /// The source offset passed to each call of `SourceConnector::release`.
     pub(crate) released: Vec<Option<SourceOffset>>,
     /// Maximum number of events to yield, across all worker runs.
     pub(crate) dam: Option<u64>,
@@ -121,17 +125,18 @@ pub(crate) struct State {
     pub(crate) padding: usize,
     /// Records that the next poll yields first.
     pub(crate) scripted: Vec<SourceRecord>,
-    /// The store of the last start.
+    /// The `TaskStore` that the most recently started task received.
     pub(crate) store: Option<Arc<dyn TaskStore>>,
-    /// Whether the next start begins a new generation.
+    /// Whether the next task to start calls `TaskStore::start_generation`.
     pub(crate) renews: bool,
     /// Whether the source has its own handling of bad rows.
     pub(crate) has_own_error_handling: bool,
-    /// The facts that its tasks report.
+    /// The status values that the fake tasks return from `SourceTask::facts`.
     pub(crate) facts: Vec<Fact>,
-    /// The stale tables that its tasks report.
+    /// The tables that the fake tasks return from `SourceTask::stale_tables`.
     pub(crate) stale_tables: Vec<StaleTable>,
-    /// Whether the source lacks barriers.
+    /// Whether the fake tasks return false from `SourceTask::request_barrier`, meaning that they do
+    /// not support barrier requests.
     pub(crate) lacks_barriers: bool,
 }
 
@@ -143,9 +148,10 @@ pub(crate) struct Server {
     pub(crate) polled: Arc<watch::Sender<u64>>,
     /// Number of positions confirmed as stored, across all worker runs.
     pub(crate) tells: Arc<watch::Sender<u64>>,
-    /// The barrier for validations of configurations with `check=waits`.
+    /// A barrier that, while closed, blocks the validation of configurations that have
+    /// `check=waits`.
     pub(crate) checks: Barrier,
-    /// The barrier for stopping tasks.
+    /// A barrier that, while closed, blocks the fake tasks in `SourceTask::stop`.
     pub(crate) stops: Barrier,
     /// Reads the log, to verify that each confirmed position is stored.
     pub(crate) reader: Arc<OnceLock<Reader>>,
@@ -240,7 +246,8 @@ impl SourceConnector for Fake {
         &self.def
     }
 
-    /// Generates one task per part.
+    /// Returns one task configuration for each name in the `parts` setting, or a single
+    /// configuration if the setting is empty.
     fn tasks(
         &self,
         properties: &BTreeMap<String, String>,
@@ -384,7 +391,8 @@ struct FakeTask {
     at: EventPosition,
     describe: bool,
     journals: bool,
-    /// The end of the history when a barrier was last requested.
+    /// The position after all committed transactions at the last `request_barrier` call. The task
+    /// has passed the barrier once it reaches this position.
     barrier: Option<EventPosition>,
 }
 
@@ -439,7 +447,8 @@ impl FakeTask {
         }
     }
 
-    /// Returns a journal record for this run, after a tombstone for the previous run's.
+    /// Returns the records for the journal topic: a tombstone for the previous task start, if any,
+    /// then a record for this start. Returns nothing if no journal topic is configured.
     fn journaled(&self) -> Vec<SourceItem> {
         let record = |run: usize| SourceRecord {
             kind: RecordKind::Event,

@@ -13,7 +13,7 @@ use crate::support::source::EventPosition;
 pub(crate) struct Row {
     pub(crate) offset: i64,
     pub(crate) place: EventPosition,
-    /// The number of the task start that sent the record.
+    /// The index in `State::starts` of the task run that sent the record.
     pub(crate) run: usize,
     pub(crate) generation: Generation,
     /// The record's identity as text.
