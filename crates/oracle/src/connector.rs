@@ -29,8 +29,8 @@ const CLASSES: &[&str] =
 /// Error code for an invalid configuration.
 const CONFIG: &str = "CONFIG_INVALID";
 
-/// Time limit of the doctor's checks. It is shorter than the worker's timeout, so that partial
-/// findings are still shown.
+/// Time limit for the database checks of the `doctor` command. It is shorter than the worker's
+/// timeout, so that partial findings are still shown.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Source connector that captures changes from Oracle databases with LogMiner.
@@ -233,7 +233,8 @@ impl SourceConnector for OracleConnector {
         problems(config)
     }
 
-    /// Claims the spill directory for this connector alone, because it is cleared at each start.
+    /// Reserves the spill directory for this connector alone, because the directory is cleared at
+    /// each start.
     fn claims(&self, config: &Config) -> Vec<Claim> {
         let Ok(settings) = Settings::new(config) else { return Vec::new() };
         let what = format!("the spill directory {}", settings.buffer.spill_dir.display());

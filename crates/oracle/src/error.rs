@@ -15,7 +15,7 @@ pub enum Code {
     TransientDatabase,
     /// CDC-1002: reading one range of redo failed too many times in a row.
     MiningStepRetry,
-    /// CDC-2001: the logs of a thread do not cover the range.
+    /// CDC-2001: the available logs of a redo thread do not cover the range to be mined.
     LogGap,
     /// CDC-2002: a log that is needed was deleted or cannot be read.
     LogPurged,
@@ -29,7 +29,7 @@ pub enum Code {
     BufferExhausted,
     /// CDC-4002: the transaction journal is damaged.
     JournalCorruption,
-    /// CDC-4003: one log cannot be mined in time.
+    /// CDC-4003: mining a single redo log repeatedly exceeded the query timeout.
     MiningStalled,
     /// CDC-4004: a transaction is open for longer than allowed.
     TransactionTooOld,
@@ -50,7 +50,7 @@ pub enum Code {
     /// CDC-7001: a transaction that the connector had discarded as orphaned or too old has
     /// committed.
     OrphanReleaseViolation,
-    /// CDC-7002: a transaction has lost its session.
+    /// CDC-7002: a buffered transaction is orphaned, because its database session no longer exists.
     OrphanTransaction,
     /// CDC-7003: a commit precedes the last acknowledged commit of its thread.
     CommitBelowFloor,

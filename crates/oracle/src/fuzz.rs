@@ -32,8 +32,8 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("oracle-signal", signal),
 ];
 
-/// Checks that relaxed parsing agrees with strict parsing, that parsed SQL round-trips, and that
-/// error offsets lie within the text.
+/// Fuzzes the redo SQL parser. Relaxed parsing must agree with strict parsing, and parsed SQL must
+/// round-trip. The offset of an error must lie within the text.
 fn statement(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let relaxed = read_row(&text, Quoting::Relaxed);

@@ -15,7 +15,8 @@
 //! - [`delivery`]: hands committed changes to `highwater_cdc`, which builds the records.
 //! - [`position`], [`snapshot`]: the stored offset.
 //! - [`engine`] drives these, and `task` runs it on a thread for the worker.
-//! - `orders`, `reports`, [`translation`]: operator actions, and other products' configurations.
+//! - `operator_actions`, `reports`: actions and reports for operators.
+//! - [`translation`]: converts the configurations of other connectors.
 
 #[macro_use(rule)]
 extern crate highwater_cdc;

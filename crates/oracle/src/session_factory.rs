@@ -39,7 +39,8 @@ pub trait Sessions: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Counts the archived logs, and the rows of the newest ones until the time limit expires.
+    /// Measures the database's redo: the volume of archived logs, and row counts from the newest
+    /// logs. Counting rows stops when the time limit expires.
     ///
     /// # Errors
     /// Fails like any call of a [`Session`].

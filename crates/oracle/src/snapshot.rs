@@ -1,4 +1,5 @@
-//! Snapshot state in Oracle's offset. The engine is [`highwater_cdc::snapshot`].
+//! The snapshot progress that is stored in the Oracle connector's offset. The snapshot logic itself
+//! is in [`highwater_cdc::snapshot`].
 
 use highwater_cdc::snapshot::Progress;
 pub use highwater_cdc::snapshot::{Pending, SnapshotMode, SnapshotSettings};
@@ -25,7 +26,7 @@ impl Snapshot {
         })
     }
 
-    /// Returns the field as JSON text.
+    /// Returns the JSON text of the offset's `snapshot` field.
     pub fn write(&self) -> String {
         self.0.write()
     }
@@ -35,7 +36,7 @@ impl Snapshot {
         self.0.explain()
     }
 
-    /// Returns true if there is more to read.
+    /// Returns true if the snapshot still has rows to read.
     pub const fn is_running(&self) -> bool {
         self.0.is_running()
     }

@@ -1,17 +1,17 @@
-//! Batching of small database transactions into one Kafka transaction, because each of those costs
-//! a commit and an offset.
+//! Batching of small database transactions into one Kafka transaction, because each Kafka
+//! transaction costs a commit and an offset write.
 
 use highwater_connector::SourceItem;
 
 use super::emission::size;
 
-/// Size limits of a Kafka transaction. Once one is reached, the transaction ends at the next
-/// database commit.
+/// Size limits of a Kafka transaction. Once a limit is reached, the Kafka transaction ends at the
+/// next database commit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchLimits {
-    /// `cdc.eos.batch.max.records`.
+    /// Number of records at which a Kafka transaction ends (`cdc.eos.batch.max.records`).
     pub records: u64,
-    /// `cdc.eos.batch.max.bytes`.
+    /// Number of bytes at which a Kafka transaction ends (`cdc.eos.batch.max.bytes`).
     pub bytes: u64,
 }
 

@@ -1,4 +1,5 @@
-//! TRUNCATE and other DDL: records of their own, without a row (rule R2).
+//! Builds the records for TRUNCATE and other DDL statements. These records contain no row data
+//! (rule R2).
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub enum DdlEffect {
     Defined,
 }
 
-/// A DDL on a captured table.
+/// A DDL statement on a captured table, with the information needed to build its records.
 #[derive(Clone, Copy, Debug)]
 pub struct DdlEvent<'a> {
     /// Redo position of the DDL row.
@@ -33,18 +34,20 @@ pub struct DdlEvent<'a> {
     pub time_us: i64,
     /// The user who ran the DDL, if the redo records it.
     pub user: Option<&'a str>,
-    /// The table.
+    /// The table that the DDL statement affects.
     pub table: &'a Arc<TableName>,
-    /// A known version of the table's layout: the one after the DDL, or the one before it if the
-    /// table no longer exists.
+    /// The table layout version to use for the DDL record. It is the version after the DDL, or the
+    /// last version if the table no longer exists.
     pub version: u32,
     /// The effect on the table.
     pub effect: DdlEffect,
-    /// The statement.
+    /// The SQL text of the DDL statement.
     pub sql: &'a str,
-    /// Whether `sql` was derived from `change`, in place of a statement that may quote hidden values.
+    /// Whether `sql` was generated from `change`. Generated SQL replaces an original statement that
+    /// may contain values of excluded or masked columns.
     pub is_inferred: bool,
-    /// The structured form, if the statement changes the table's description.
+    /// The schema change in structured form. `None` if the statement does not change the table's
+    /// description.
     pub change: Option<&'a SchemaChange>,
 }
 

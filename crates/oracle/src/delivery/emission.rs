@@ -22,8 +22,8 @@ use super::split::Split;
 use crate::schema::Layouts;
 use crate::{Change, Code, Committed, OracleError, TableName};
 
-/// Maps a number of delivered changes to the position after them. The transaction's total count
-/// gives the position after the whole transaction.
+/// A function that returns the source position after a given number of a transaction's changes. For
+/// the total number of changes, it returns the position after the whole transaction.
 pub type PositionAt = Box<dyn Fn(u64) -> Arc<dyn Position> + Send>;
 
 /// Whether a transaction has more changes to deliver.
@@ -69,9 +69,10 @@ pub struct Emission {
     lane: Option<String>,
     position: String,
     xid: String,
-    /// Number of changes read so far.
+    /// Number of the transaction's changes that have been read so far.
     index: u64,
-    /// Number of leading changes that were already delivered.
+    /// Number of changes at the start of the transaction that were already delivered and must be
+    /// skipped.
     skip: u64,
     /// Number of changes read so far, per table.
     tables: TableCounts,
@@ -84,14 +85,17 @@ pub struct Emission {
 }
 
 impl Emission {
-    /// Replaces the positions of the remaining records.
+    /// Replaces the function that computes the source positions of the transaction's remaining
+    /// records.
     pub(crate) fn reposition(&mut self, positions: PositionAt) {
         self.positions = positions;
     }
 
-    /// Returns the position after `changes` changes. With transaction metadata on, the position
-    /// stops before the last change, which only the `END` record's position covers. Otherwise a
-    /// restart could have to write the `END` record alone, which it cannot do.
+    /// Returns the source position after the first `changes` changes of the transaction.
+    ///
+    /// With transaction metadata enabled, the result never covers the last change; only the
+    /// position of the `END` record does. Otherwise a restart might have to write the `END` record
+    /// alone, which the connector cannot do.
     fn position(&self, changes: u64) -> Arc<dyn Position> {
         let most = self.committed.count.saturating_sub(self.metadata.is_some().into());
         (self.positions)(changes.min(most).max(self.skip))
@@ -102,8 +106,8 @@ impl Emission {
         self.index
     }
 
-    /// Peeks at the next change, so that the caller can complete it before delivery. Returns `None`
-    /// if that change will be skipped.
+    /// Returns the next change without consuming it, so that the caller can add missing values
+    /// before delivery. Returns `None` if that change will be skipped.
     ///
     /// # Errors
     /// Fails if the change cannot be read.

@@ -1,4 +1,5 @@
-//! Hashed columns. A value is hashed before its change is buffered, because the journal is in the log.
+//! Hashing of masked column values. A value is hashed before its change is buffered, because
+//! buffered changes may be written to the journal topic.
 
 use highwater_cdc::columns::{Hash, Mask};
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
@@ -13,7 +14,8 @@ use crate::statement::Literal;
 /// commit, so a hash must never be mistaken for a value, or a value for a hash.
 const MARK: &str = "HIGHWATER.HASHED('";
 
-/// Returns the hash that replaces a column's values. Only character columns are hashed.
+/// Returns the hash function that masks a column, or `None` if the column is not hashed. Only
+/// character columns are hashed.
 pub(crate) fn hash_of(
     filter: &ColumnFilter,
     version: &LayoutVersion,
@@ -29,7 +31,7 @@ pub(crate) fn hash_of(
     }
 }
 
-/// Returns the literal that is buffered in place of a value.
+/// Returns the literal that is buffered in place of a hashed column's original value.
 pub(crate) fn hashed(hash: &Hash, literal: &Literal<'_>) -> Literal<'static> {
     match digits(hash, literal) {
         Some(digits) => Literal::Other(marked(&digits).into()),
@@ -38,7 +40,8 @@ pub(crate) fn hashed(hash: &Hash, literal: &Literal<'_>) -> Literal<'static> {
     }
 }
 
-/// Returns the hash of a literal that is text or already hashed.
+/// Hashes a text literal, or extracts the hash from a literal that was already hashed. Returns
+/// `None` for other literals.
 pub(super) fn digits(hash: &Hash, literal: &Literal<'_>) -> Option<String> {
     match literal {
         Literal::Text(text) | Literal::National(text) => Some(hash.of(text)),

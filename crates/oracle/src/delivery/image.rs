@@ -18,15 +18,17 @@ use crate::{LobColumn, LobValue, OracleError, Verb};
 pub(crate) enum Slot {
     /// The image does not contain the column.
     Absent,
-    /// At this index in the WHERE clause.
+    /// The value is at this index among the columns of the WHERE clause.
     Before(usize),
-    /// At this index in the SET clause or the values of an INSERT.
+    /// The value is at this index in the SET clause, or among the values of an INSERT.
     After(usize),
-    /// At this index among the large objects that the change wrote.
+    /// The value is at this index among the large objects that the change wrote.
     Large(usize),
-    /// No value, because the statement did not change the column, such as a large object.
+    /// The redo has no value because the statement did not change the column. This is typical of
+    /// large objects.
     Unchanged,
-    /// No value, although the large object changed or may have changed.
+    /// The redo has no value for this large object, although the object changed or may have
+    /// changed.
     Unavailable,
 }
 
@@ -37,7 +39,7 @@ pub enum LargeObjects {
     LeftOut,
     /// Large objects have their value if the redo contains it, and a placeholder otherwise.
     Shown {
-        /// `cdc.unavailable.placeholder`.
+        /// The text delivered in place of an unknown value (`cdc.unavailable.placeholder`).
         placeholder: String,
     },
 }
@@ -70,7 +72,8 @@ pub(crate) struct RowImage<'a> {
     pub(crate) statement: &'a Statement<'a>,
     pub(crate) slots: &'a [Slot],
     pub(crate) output: &'a Output,
-    /// Whether an incomplete key is an error. Otherwise the record has no key.
+    /// Whether missing key columns are an error. If false, a row with missing key columns gets a
+    /// record without a key.
     pub(crate) needs_key: bool,
 }
 
@@ -210,7 +213,7 @@ pub(crate) struct Images {
 }
 
 impl Images {
-    /// Fills both images from a statement.
+    /// Fills the before and after images from a parsed statement.
     ///
     /// # Errors
     /// Fails if the statement names an unknown column, or names a column twice.

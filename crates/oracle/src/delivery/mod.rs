@@ -1,5 +1,7 @@
-//! Decodes committed transactions into the changes of `highwater_cdc`, which makes the records,
-//! and adds Oracle's headers, positions and operator records. No I/O.
+//! Converts committed Oracle transactions into Kafka records. This module does no I/O.
+//!
+//! It decodes each change and passes it to `highwater_cdc`, which builds the record. It also adds
+//! Oracle's headers and positions, and builds the records for operators.
 
 mod batch;
 mod ddl_record;

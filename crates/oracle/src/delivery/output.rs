@@ -24,7 +24,7 @@ use crate::{OracleError, TableName, Verb};
 /// Policy for a row that cannot be decoded (`cdc.on.decode.error`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OnDecodeError {
-    /// The task stops, and its position stays before the row.
+    /// The task stops. Its stored position stays before the undecodable row.
     #[default]
     Fail,
     /// The row goes to the dead letter topic, and the task continues.
@@ -37,7 +37,7 @@ pub enum OversizedLob {
     /// The task stops.
     #[default]
     Fail,
-    /// The placeholder replaces the value.
+    /// The text of `cdc.unavailable.placeholder` is delivered instead of the oversized value.
     Placeholder,
 }
 
@@ -47,26 +47,29 @@ pub enum OversizedLob {
 pub struct DebeziumSettings {
     /// The settings that all database sources share.
     pub options: Options,
-    /// The value modes. `None` keeps each value as the database's text.
+    /// The Debezium modes that select how column values are represented. With `None`, each value is
+    /// delivered as the database's text.
     pub modes: Option<ValueModes>,
-    /// `legacy.decimal.handling.strategy`.
+    /// Whether decimals are mapped as in older Debezium releases
+    /// (`legacy.decimal.handling.strategy`).
     pub has_legacy_decimals: bool,
-    /// Whether `skipped.operations` contains `t`.
+    /// Whether TRUNCATE records are omitted, because `skipped.operations` contains `t`.
     pub skips_truncate: bool,
     /// The row operations listed in `skipped.operations`.
     pub skipped: Vec<Verb>,
     /// The service name in upper case. Debezium uses it as the name of a database without
     /// containers.
     pub catalog: Option<String>,
-    /// `heartbeat.action.query`.
+    /// The SQL statement that is run periodically on the source database
+    /// (`heartbeat.action.query`).
     pub action_query: Option<String>,
     /// The rules that mask and truncate columns.
     pub columns: ColumnFilter,
 }
 
 impl DebeziumSettings {
-    /// Returns true if records may be read under a schema, where a column that is missing from a
-    /// row appears as NULL.
+    /// Returns true if consumers may read the records with a schema. With a schema, a column that
+    /// is missing from a row appears as NULL.
     pub(super) fn has_schemas(&self) -> bool {
         self.modes.is_some() || self.options.path != RecordPath::Direct
     }
@@ -75,11 +78,12 @@ impl DebeziumSettings {
 /// Settings for building records.
 #[derive(Clone, Debug)]
 pub struct Output {
-    /// `cdc.topic.prefix`.
+    /// The logical server name in records and offsets (`cdc.topic.prefix`).
     pub server: String,
     /// Database name, used for tables that are not in a PDB.
     pub database: String,
-    /// Generation of this run (rule P4).
+    /// The generation that records carry. A deliberate replay gets a new generation, which
+    /// distinguishes its records from duplicates (rule P4).
     pub generation: Generation,
     /// The destination topics.
     pub topics: TopicNames,
@@ -100,8 +104,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// Returns the two names of a table in Debezium's settings and signals: with its database or
-    /// PDB, and without.
+    /// Returns both names by which Debezium's settings and signals may refer to a table: one
+    /// includes the database or PDB, and the other does not.
     pub(crate) fn debezium_names(&self, table: &TableName) -> [String; 2] {
         let short = table.without_pdb();
         let catalog =
@@ -124,7 +128,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Creates a delivery. `stored` holds the table descriptions that earlier runs wrote.
+    /// Creates the record builder of a connector. `stored` contains the table descriptions that
+    /// earlier runs wrote.
     pub fn new(output: Output, stored: &[TableDescription]) -> Self {
         let placeholder = match &output.large {
             LargeObjects::Shown { placeholder } => Some(placeholder.clone()),
@@ -153,8 +158,10 @@ impl Delivery {
         &self.output.server
     }
 
-    /// Returns the decoding information (`Shape`) of a table version. If the version's description
-    /// is not yet stored, appends it to `out` with `position`.
+    /// Returns the decoding information (`Shape`) of a table version.
+    ///
+    /// If the version's description is not stored yet, also appends a description record with
+    /// `position` to `out`.
     ///
     /// # Errors
     /// Fails if the version is unknown, or the table has no valid topic or key.
@@ -187,12 +194,14 @@ impl Delivery {
         drop(self.shape(version, layouts, ("", 0), || Arc::clone(position), out));
     }
 
-    /// Returns the columns that rules have stopped excluding, each once. Existing rows lack them.
+    /// Returns and clears the names of columns that were excluded earlier and are now captured.
+    /// Rows that were already delivered lack these columns.
     pub(crate) fn take_revealed(&mut self) -> Vec<String> {
         std::mem::take(&mut self.shapes.revealed)
     }
 
-    /// Returns a version's description as records show it, without storing it.
+    /// Returns the description of a table version, with the columns and types that its records
+    /// have. The description is not stored.
     pub(crate) fn description(
         &self,
         version: &LayoutVersion,

@@ -1,4 +1,4 @@
-//! One version of a table, prepared for its rows.
+//! The precomputed information for decoding the rows of one table version.
 
 use std::sync::Arc;
 
@@ -19,17 +19,19 @@ use crate::{Code, ColumnLayout, OracleError, TableName};
 #[derive(Debug)]
 pub(crate) struct Shape {
     pub(crate) table: Arc<TableName>,
-    /// The table in the change model's terms.
+    /// The table's schema in the database-independent types of `highwater_cdc`.
     pub(crate) schema: TableSchema,
     /// The kind of each column's values, which determines how its literals are decoded.
     pub(crate) forms: Vec<Form>,
-    /// The rewrite of each column's text. Empty without value modes.
+    /// The conversion of each column's text into Debezium's value format. Empty if Debezium's value
+    /// formats are not used.
     pub(crate) rewrites: Vec<Option<Rewrite>>,
-    /// The indexes of the columns whose values a mask replaces, each with its hash if it has one.
+    /// The masked columns, each as its index and, for a hashed column, its hash function.
     pub(crate) masked: Vec<(usize, Option<Hash>)>,
-    /// The version as header text.
+    /// The table version number, formatted as text for a record header.
     pub(crate) version_text: Bytes,
-    /// See [`LayoutVersion::is_exact`].
+    /// Whether the layout was read from the data dictionary before any later DDL on the table.
+    /// Copied from [`LayoutVersion::is_exact`].
     pub(crate) is_exact: bool,
 }
 
@@ -96,7 +98,8 @@ impl Shape {
         })
     }
 
-    /// Returns the description of the version, with the columns, types and key that records have.
+    /// Returns the description of this table version, with the columns, types and key as they
+    /// appear in records.
     pub(crate) fn description(
         &self,
         version: &LayoutVersion,

@@ -1,4 +1,5 @@
-//! Cache of table shapes by version. Each shape is compiled once.
+//! Cache of the decoding information (`Shape`) of each table version, so that it is computed only
+//! once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,13 +21,15 @@ pub(crate) struct Shapes {
     known: HashMap<Known, Arc<Shape>>,
     /// The most recently used entry. Consecutive rows usually have the same table version.
     last: Option<(Known, Arc<Shape>)>,
-    /// Versions whose descriptions are stored (rule R4).
+    /// The table versions whose descriptions are already in the schema topic (rule R4).
     described: HashMap<TableKey, Described>,
-    /// The qualified names of the columns that a stored description left out and rules now allow.
+    /// The qualified names of columns that are now captured, but are missing from the stored
+    /// description of their table.
     pub(super) revealed: Vec<String>,
 }
 
-/// The parts of a stored description that a later start may have to complete.
+/// A summary of a stored table description: whether it has an id, and its column names. It shows
+/// whether the description must be stored again with more information.
 #[derive(Debug)]
 struct Described {
     has_id: bool,
@@ -47,7 +50,7 @@ pub(crate) struct ShapeContext<'a> {
     /// Database name, used for tables that are not in a PDB.
     pub(crate) database: &'a str,
     pub(crate) debezium: &'a DebeziumSettings,
-    /// Position text and event index of the row that needs the shape.
+    /// The position text and event index of the row that is being decoded with this table version.
     pub(crate) at: (&'a str, u64),
 }
 
@@ -59,8 +62,8 @@ impl Shapes {
         Self { known: HashMap::new(), last: None, described, revealed: Vec::new() }
     }
 
-    /// Returns the decoding information of a table version, and the version's description if that
-    /// must be stored first.
+    /// Returns the decoding information of a table version. Also returns the version's description
+    /// if the caller must store it before the first row.
     ///
     /// # Errors
     /// Fails if the version is unknown, or the table has no valid topic or key.

@@ -1,5 +1,5 @@
-//! Records for snapshot rows, and the begin and end markers around a table's rows on a trail (rule
-//! R2).
+//! Builds the records for snapshot rows. When all tables share one topic, it also builds the
+//! markers that begin and end each table's snapshot (rule R2).
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::{
 /// Fields shared by all records of a table's snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotTable<'a> {
-    /// The table.
+    /// The table that the snapshot reads.
     pub table: &'a Arc<TableName>,
     /// The table's layout version.
     pub version: u32,
@@ -106,8 +106,10 @@ impl Delivery {
         self.records.records(&change, |_| Arc::clone(position), out)
     }
 
-    /// Appends a record that reports skipped changes of a table to `out`, unless each table has its
-    /// own topic. Like a snapshot row, the record is not ordered within a redo thread.
+    /// Appends a gap record, which reports that changes of a table were skipped, to `out`. Does
+    /// nothing if each table has its own topic.
+    ///
+    /// A gap record is not ordered within a redo thread.
     pub(crate) fn gap(
         &mut self,
         (table, what): (&SnapshotTable<'_>, &str),

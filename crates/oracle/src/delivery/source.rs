@@ -1,4 +1,4 @@
-//! Oracle's fields in the envelope's `source`.
+//! The Oracle-specific fields in the `source` block of a change record.
 
 use highwater_cdc::encode::Format;
 use highwater_cdc::{FieldWriter, SourceFields};
@@ -42,7 +42,7 @@ pub(super) fn format(server: &str, placeholder: Option<String>) -> Format {
     Format { connector: "oracle", server, source_fields: FIELDS, placeholder, modes: None }
 }
 
-/// The transaction of a change.
+/// The information about a change's transaction that appears in the record's `source` block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transaction<'a> {
     pub(super) xid: &'a str,
@@ -99,8 +99,10 @@ impl SourceFields for Source<'_> {
     }
 }
 
-/// Formats an address of the usual width as LogMiner does. `format!` would cost as much as the
-/// rest of the row.
+/// Formats a redo address as LogMiner's `RS_ID`. Returns `None` if a part exceeds its usual number
+/// of digits.
+///
+/// This avoids `format!`, which would cost as much as encoding the rest of the row.
 fn short_rs_id(address: RedoAddress) -> Option<[u8; 22]> {
     let mut digits = *b"0x000000.00000000.0000";
     let parts = [(2..8, address.sequence), (9..17, address.block), (18..22, address.byte.into())];

@@ -4,9 +4,11 @@
 /// (`cdc.eos.split.max.records`, `cdc.eos.split.max.bytes`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SplitLimits {
-    /// Limit on the number of records in one part.
+    /// Limit on the number of records that one database transaction puts into one Kafka
+    /// transaction.
     pub records: u64,
-    /// Limit on the bytes of keys, values and headers in one part.
+    /// Limit on the bytes of keys, values and headers that one database transaction puts into one
+    /// Kafka transaction.
     pub bytes: u64,
 }
 

@@ -77,7 +77,8 @@ fn committed(changes: Vec<Change>) -> Committed {
     }
 }
 
-/// Delivers a transaction, and returns its records without table descriptions, and the result.
+/// Delivers a transaction, and returns the records produced and the delivery's result. Table
+/// description records are omitted.
 fn delivered(
     output: Output,
     layouts: &Layouts,

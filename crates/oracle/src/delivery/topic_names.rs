@@ -1,5 +1,5 @@
-//! Topic names: the trail, per-table topics named by a template, and the connector's internal
-//! topics.
+//! Names of the connector's topics: the single topic for all tables, the per-table topics, and the
+//! internal topics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,18 +22,19 @@ pub enum TableTopics {
 /// The connector's internal topics. Each has one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnTopics {
-    /// Operational events (`cdc.ops.topic`).
+    /// The topic for operational events (`cdc.ops.topic`).
     pub ops: Arc<str>,
-    /// Heartbeats, which carry positions while the database is idle (`cdc.heartbeat.topic`).
+    /// The topic for heartbeats, which advance the stored position while the database is idle
+    /// (`cdc.heartbeat.topic`).
     pub heartbeat: Arc<str>,
-    /// Rows that could not be delivered (`cdc.dlq.topic`).
+    /// The topic for rows that could not be delivered (`cdc.dlq.topic`).
     pub dead_letters: Arc<str>,
     /// The topic to which long open transactions are copied, so that a restart need not mine them
     /// again (`cdc.txjournal.topic`).
     pub journal: Arc<str>,
-    /// Signals from operators (`cdc.signals.topic`).
+    /// The topic from which the connector reads operators' signals (`cdc.signals.topic`).
     pub signals: Arc<str>,
-    /// Table descriptions (rule R4).
+    /// The topic that stores table descriptions (rule R4).
     pub schema: Arc<str>,
 }
 
@@ -99,9 +100,9 @@ impl TopicNames {
     /// Returns the topic for a table's records.
     ///
     /// # Errors
-    /// Fails with CDC-6004 if the name is invalid in Kafka, is an internal topic, or collides with
-    /// another table's only because characters were replaced. A template may deliberately give two
-    /// tables the same topic.
+    /// Fails with CDC-6004 if the name is invalid in Kafka or belongs to an internal topic. Also
+    /// fails if replacing invalid characters makes the name equal to another table's. A template
+    /// may deliberately give two tables the same topic.
     pub fn topic(&mut self, table: &Arc<TableName>) -> Result<Arc<str>, OracleError> {
         let template = match &self.tables {
             TableTopics::Trail(trail) => return Ok(Arc::clone(trail)),

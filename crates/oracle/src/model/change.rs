@@ -51,8 +51,8 @@ pub enum LobValue {
     Unavailable,
     /// The value exceeds `cdc.lob.max.bytes`.
     TooLarge,
-    /// The redo cannot be decoded, which is an error if the change commits. Holds the reason,
-    /// without the value.
+    /// The large object's redo cannot be decoded. This becomes an error only if the change commits.
+    /// The string gives the reason and never contains the value.
     Undecodable(String),
 }
 

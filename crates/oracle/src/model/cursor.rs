@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::{RedoAddress, RedoThread, Scn};
 
-/// The greatest applied redo address (the mark) of each thread.
+/// The greatest redo address that has been applied in each redo thread. This address is called the
+/// thread's mark.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Marks {
     /// No address is known: reading starts from an SCN.
     None,
-    /// The greatest applied address, in a position that names no thread. It is valid only while a
-    /// single thread is mined.
+    /// The greatest applied redo address, taken from a stored position that does not name its redo
+    /// thread. It is valid only while a single thread is mined.
     AnyThread(RedoAddress),
     /// The greatest applied address of each thread.
     Threads(BTreeMap<RedoThread, RedoAddress>),
@@ -19,8 +20,8 @@ pub enum Marks {
 /// The point up to which redo has been read and applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cursor {
-    /// First SCN that was not read. It selects the logs and bounds the SCN range of a query. Rows
-    /// are selected by the redo addresses in `marks`.
+    /// The first SCN that has not been read. It determines which logs are mined, and the SCN range
+    /// of the query. The redo addresses in `marks` determine which rows are new.
     pub scn: Scn,
     /// The greatest applied address of each thread.
     pub marks: Marks,

@@ -19,7 +19,7 @@ impl TableName {
         self.table.starts_with("BIN$")
     }
 
-    /// Returns `OWNER.TABLE`, the name that Debezium's keys use.
+    /// Returns `OWNER.TABLE`, the form of a table name in Debezium's configuration keys.
     pub(crate) fn without_pdb(&self) -> String {
         format!("{}.{}", self.owner, self.table)
     }
@@ -63,12 +63,12 @@ pub struct UniqueIndex {
 /// The columns that are logged in addition to a row's changed columns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SupplementalLogging {
-    /// No additional columns, so the key of an updated row is unknown.
+    /// No additional columns are logged, so the redo does not show the key of an updated row.
     #[default]
     None,
-    /// The primary key.
+    /// The primary key columns are logged with each change.
     PrimaryKey,
-    /// All columns.
+    /// All columns of the row are logged with each change.
     All,
 }
 

@@ -1,11 +1,12 @@
-//! A row of `V$LOGMNR_CONTENTS`, as the session gives it.
+//! A row of LogMiner's view `V$LOGMNR_CONTENTS`, as the database session returns it.
 
 use crate::{RedoPoint, TransactionKey};
 
 /// The operation of a row, from `OPERATION_CODE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// 0: an internal change. With a ROWID, it ends a statement that wrote large objects.
+    /// Code 0: an internal change. If the row has a ROWID, it marks the end of a statement that
+    /// wrote large objects.
     Internal,
     /// 1: a row was inserted.
     Insert,
@@ -13,35 +14,38 @@ pub enum Operation {
     Delete,
     /// 3: a row was updated.
     Update,
-    /// 5: a statement changed a definition.
+    /// Code 5: a DDL statement was run.
     Ddl,
     /// 6: a transaction began.
     Start,
     /// 7: a transaction committed.
     Commit,
-    /// 9: the locator of a large object was selected; some releases call it INTERNAL.
+    /// Code 9: the locator of a large object was selected. Some Oracle releases name this operation
+    /// INTERNAL.
     LobLocator,
     /// 10: a piece of a large object was written.
     LobWrite,
     /// 11: a large object was truncated.
     LobTrim,
-    /// 29, or 28 according to the documentation: part of a large object was erased.
+    /// Code 29: part of a large object was erased. Oracle's documentation gives the code as 28.
     LobErase,
-    /// 34: redo is missing here.
+    /// Code 34: LogMiner found that redo is missing at this point.
     MissingScn,
     /// 36: a transaction was rolled back.
     Rollback,
-    /// 68: an XML document is written; the row names its column and table row.
+    /// Code 68: the start of an XML document. This redo row identifies the column and the table row
+    /// that are written.
     XmlBegin,
     /// 70: a piece of an XML document.
     XmlWrite,
     /// 71: an XML document is complete.
     XmlEnd,
-    /// 91: an extended string is written; the row names its column and table row.
+    /// Code 91: the start of a string longer than 4000 bytes. This redo row identifies the column
+    /// and the table row that are written.
     StringBegin,
-    /// 92: a piece of an extended string.
+    /// Code 92: a piece of a string longer than 4000 bytes.
     StringWrite,
-    /// 93: an extended string is complete.
+    /// Code 93: the end of a string longer than 4000 bytes.
     StringEnd,
     /// 255: LogMiner cannot express the row as a statement.
     Unsupported,
@@ -120,31 +124,31 @@ impl Operation {
 /// The database object of a row. Object numbers (`DATA_OBJ#`) are unique only within a container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ObjectId {
-    /// `SRC_CON_ID`.
+    /// The ID of the container that has the object (`SRC_CON_ID`).
     pub container: u32,
-    /// `DATA_OBJ#`.
+    /// The object number (`DATA_OBJ#`).
     pub number: u64,
 }
 
 /// The session that began a transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClientSession {
-    /// `SESSION#`.
+    /// The session's number (`SESSION#`).
     pub number: u32,
-    /// `SERIAL#`.
+    /// The session's serial number, which distinguishes sessions that reuse a number (`SERIAL#`).
     pub serial: u32,
-    /// `CLIENT_ID`.
+    /// The client identifier that the application set for the session (`CLIENT_ID`).
     pub client_id: Option<String>,
 }
 
 /// A row of `V$LOGMNR_CONTENTS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RedoRow {
-    /// `THREAD#`, `SCN`, `RS_ID`, `SSN`.
+    /// The row's position in the redo (`THREAD#`, `SCN`, `RS_ID`, `SSN`).
     pub at: RedoPoint,
-    /// `SRC_CON_ID`, `XIDUSN`, `XIDSLT`, `XIDSQN`.
+    /// The transaction that wrote the row (`SRC_CON_ID`, `XIDUSN`, `XIDSLT`, `XIDSQN`).
     pub transaction: TransactionKey,
-    /// `OPERATION_CODE`.
+    /// The kind of operation that the row records (`OPERATION_CODE`).
     pub operation: Operation,
     /// `ROLLBACK`: the row undoes an earlier row of its transaction.
     pub is_undo: bool,
@@ -152,27 +156,27 @@ pub struct RedoRow {
     pub is_continued: bool,
     /// `STATUS`: 0 if the statement is complete and executable.
     pub status: u32,
-    /// `INFO`.
+    /// LogMiner's informational message about the row (`INFO`).
     pub info: Option<String>,
     /// `TIMESTAMP`, in microseconds since 1970 (UTC session).
     pub time_us: i64,
-    /// `SRC_CON_ID`, `DATA_OBJ#`.
+    /// The database object that the row changes (`SRC_CON_ID`, `DATA_OBJ#`).
     pub object: ObjectId,
-    /// `DATA_OBJV#`.
+    /// The version number of the changed object (`DATA_OBJV#`).
     pub object_version: u64,
     /// `SRC_CON_NAME`; `None` in a database without containers.
     pub pdb: Option<String>,
-    /// `SEG_OWNER`.
+    /// The schema that owns the changed object (`SEG_OWNER`).
     pub owner: Option<String>,
-    /// `TABLE_NAME`.
+    /// The name of the changed table (`TABLE_NAME`).
     pub table: Option<String>,
-    /// `ROW_ID`.
+    /// The ROWID of the changed table row (`ROW_ID`).
     pub row_id: String,
-    /// `USERNAME`.
+    /// The database user who made the change (`USERNAME`).
     pub user: Option<String>,
-    /// `SESSION#`, `SERIAL#`, `CLIENT_ID`.
+    /// The client session that made the change (`SESSION#`, `SERIAL#`, `CLIENT_ID`).
     pub session: ClientSession,
-    /// `SQL_REDO`.
+    /// The SQL that LogMiner reconstructed for the change (`SQL_REDO`).
     pub sql_redo: Option<String>,
 }
 

@@ -8,11 +8,11 @@ use thiserror::Error;
 /// A transaction id inside one container: undo segment, slot, sequence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Xid {
-    /// `XIDUSN`.
+    /// The number of the transaction's undo segment (`XIDUSN`).
     pub usn: u32,
-    /// `XIDSLT`.
+    /// The transaction's slot in its undo segment (`XIDSLT`).
     pub slot: u32,
-    /// `XIDSQN`.
+    /// The sequence number, which distinguishes transactions that reuse an undo slot (`XIDSQN`).
     pub sequence: u32,
 }
 

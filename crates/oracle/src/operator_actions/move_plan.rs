@@ -18,8 +18,10 @@ use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 use crate::{Scn, Session};
 
-/// Compares two offsets. An offset that is ahead in any respect is the greater, because moving to
-/// it may skip changes.
+/// Compares two offsets. Returns `None` if either is invalid or they belong to different databases.
+///
+/// `left` is the greater if its read position or its last commit is ahead in any redo thread,
+/// because moving to it may skip changes.
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     let (left, right) = (Position::read(left).ok()?, Position::read(right).ok()?);
     let orders = left.lanes.iter().flat_map(|lane| {
@@ -38,8 +40,8 @@ pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.base.identity == right.base.identity).then_some(order)
 }
 
-/// Returns a redo thread's progress in a position. A single-thread position may not name its
-/// thread, so its progress matches any thread.
+/// Returns the progress that a position records for a redo thread. A single-thread position may not
+/// name its thread, and then matches any thread.
 fn lane_of(position: &Position, thread: u32) -> Option<&Lane> {
     position.lanes.iter().find(|it| it.thread.0 == thread || !position.lanes.are_several())
 }
@@ -137,9 +139,10 @@ fn scn_at(
     })
 }
 
-/// Returns the edited offset from which the commits at `scn` and later are delivered. To deliver
-/// acknowledged commits again, mining starts no later than the stored resume SCN, because an open
-/// transaction may begin there.
+/// Returns an offset from which the commits at `scn` and later are delivered.
+///
+/// If acknowledged commits must be delivered again, mining starts no later than the stored resume
+/// SCN, because an open transaction may begin there.
 fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, ConnectorError> {
     let mut marks = stored.lanes.iter().filter_map(|lane| lane.mark);
     let deliver_again = marks.any(|mark| scn <= mark.commit.at.scn);
@@ -147,10 +150,11 @@ fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, Connector
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
-/// Combines an earlier position's redo progress with the other fields of the stored position.
-/// Returns that combination, and the offset to store for it. The journal topic has changed since
-/// the earlier position, so the second offset rereads the transactions that were journaled then
-/// from the redo.
+/// Builds the offsets for moving back to the position `earlier`.
+///
+/// The first offset has the redo progress of `earlier` and the other fields of `stored`. The second
+/// offset is the one to store. It also rereads from the redo the transactions that were journaled
+/// at `earlier`, because the journal topic has changed since then.
 fn restored(
     stored: &Position,
     earlier: Position,

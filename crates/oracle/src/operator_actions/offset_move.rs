@@ -1,4 +1,5 @@
-//! `highwater offsets set --scn`: valid edits of an offset that need no knowledge of its fields.
+//! Implements `highwater offsets set --scn`, which lets an operator move the offset without knowing
+//! the offset's fields.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -49,9 +50,11 @@ impl OffsetMove {
         self.judged(settings, &stored, verdict)
     }
 
-    /// Builds the offset edit. The transactions in `forget_released` are removed from both the
-    /// current and the wanted offset. Removing them then does not need `allow_skip`, which would
-    /// also permit a forward move.
+    /// Builds the offset edit that this action requests.
+    ///
+    /// The transactions in `forget_released` are removed from both the current and the requested
+    /// offset. Removing them therefore does not require `allow_skip`, which would also permit a
+    /// forward move.
     pub(super) fn change(&self, stored: &Position) -> Result<OffsetChange, ConnectorError> {
         let mut current = stored.clone();
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;
@@ -85,9 +88,10 @@ impl OffsetMove {
         Ok(released.iter().filter(|key| !named.is_empty() && !named.contains(key)).collect())
     }
 
-    /// Turns an accepted offset edit into two writes: the offset, then an event that reports the
-    /// move. In that order, no event reports a move that did not happen. Fails if the edit was
-    /// rejected.
+    /// Converts an accepted offset edit into two writes: the new offset, then an event that reports
+    /// the move. Fails if the edit was rejected.
+    ///
+    /// The offset is written first, so that no event reports a move that did not happen.
     pub(super) fn judged(
         &self,
         settings: &Settings,

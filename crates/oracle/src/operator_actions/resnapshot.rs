@@ -1,5 +1,5 @@
-//! `highwater oracle resnapshot`: requests a snapshot by signal, and skips the gap if the stored
-//! position's redo is gone.
+//! Implements `highwater oracle resnapshot`, which requests a snapshot by signal. If redo that the
+//! stored position needs was deleted, it also moves the position past the missing redo.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -175,9 +175,11 @@ impl Resnapshot {
         Signal { kind: SNAPSHOT.to_owned(), tables, predicate: None, reason }
     }
 
-    /// Rejects skipping a gap in the redo if the snapshot cannot recover all of it, unless
-    /// `allow_skip` is set. A snapshot omits unlisted tables and the changes of transactions that
-    /// are still open.
+    /// Fails if a snapshot of `tables` would not recover all changes in the missing redo, unless
+    /// `allow_skip` is set.
+    ///
+    /// The snapshot does not recover changes to other captured tables, or changes of transactions
+    /// that are still open.
     fn is_made_up_for(
         &self,
         end: Scn,

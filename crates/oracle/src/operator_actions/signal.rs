@@ -11,7 +11,7 @@ use super::invalid;
 use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 
-/// The only signal type that accepts tables.
+/// The type name of the snapshot signal, which is the only signal that takes a list of tables.
 pub(super) const SNAPSHOT: &str = "snapshot";
 
 const TYPES: [&str; 6] =
@@ -55,7 +55,7 @@ impl Signal {
         self.outcome_as(&Generation::mint().to_string(), settings)
     }
 
-    /// Plans the signal under the given ID.
+    /// Plans the write of this signal to the signal topic, using the given signal ID.
     pub(super) fn outcome_as(
         &self,
         id: &str,

@@ -1,5 +1,5 @@
-//! `highwater oracle journal inspect`: shows what a start would restore from the journal, using the
-//! task's own loader.
+//! Implements `highwater oracle journal inspect`, which shows the transactions that a starting task
+//! would restore from the journal topic. It uses the same loader as the task.
 
 use std::time::Instant;
 
@@ -22,7 +22,7 @@ pub(super) struct Inspection {
     /// Transactions that the position lists as journaled, but that are missing or incomplete in the
     /// journal.
     pub(super) missing: Journaled,
-    /// The error with which a start would fail, if any.
+    /// The error with which a starting task would fail when it loads this journal, if any.
     pub(super) damage: Option<OracleError>,
 }
 

@@ -51,7 +51,8 @@ pub struct RedoProfile {
     /// Whether the time limit expired before the sample was fully read.
     pub is_cut: bool,
     rows: u64,
-    /// Number of rows of tables beyond the `COUNTED` limit.
+    /// Number of sampled rows that were not attributed to their table, because `COUNTED` tables
+    /// were already being counted.
     uncounted: u64,
     tables: BTreeMap<TableName, Counts>,
 }

@@ -1,5 +1,7 @@
-//! The report `snapshot`. The stored offset says which tables are unfinished. The signals and the
-//! ops events say who requested a table, how many rows it had and how it ended.
+//! The `snapshot` report, which lists the snapshot state of each table.
+//!
+//! The stored offset shows which tables are unfinished. The signals and the operational events show
+//! who requested each table, how many rows it had and how its snapshot ended.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -99,7 +101,7 @@ struct Event {
 /// Snapshot state accumulated from the ops events.
 #[derive(Default)]
 struct History {
-    /// The tables of each snapshot signal, by its ID.
+    /// The tables that each snapshot signal requested, keyed by the signal's ID.
     requests: HashMap<String, Vec<String>>,
     tables: BTreeMap<String, Entry>,
     /// Rejected requests, by table. They are kept separately, because another snapshot may be

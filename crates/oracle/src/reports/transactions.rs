@@ -1,5 +1,5 @@
-//! `highwater oracle transactions`: the database's open transactions, merged with the journaled and
-//! released ones.
+//! Implements `highwater oracle transactions`, which lists the database's open transactions
+//! together with those that the connector has journaled or discarded.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use crate::{OpenTransaction, OracleError, Scn, TransactionKey};
 /// priority, and the limit is high enough for all of them.
 const LISTED: usize = 2_000;
 
-/// The merged information about one transaction.
+/// The information about one transaction from the database, the journal topic and the stored
+/// offset.
 #[derive(Default)]
 struct Known {
     first: Option<Scn>,
@@ -24,8 +25,8 @@ struct Known {
     user: Option<String>,
 }
 
-/// Builds the report, oldest transaction first. If the database cannot be queried, the other
-/// sources are still shown.
+/// Builds the report of open transactions, oldest first. If the database cannot be queried, the
+/// report still lists the transactions in the journal and the stored offset.
 pub(super) fn report(
     stored: Option<&Position>,
     journal: &Inspection,

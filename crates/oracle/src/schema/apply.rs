@@ -13,7 +13,7 @@ use crate::{OracleError, RedoPoint, TableLayout, TableName};
 /// is derived from its SCN, which the database maps to time in steps of several seconds.
 pub const TIME_SLACK_US: i64 = 10_000_000;
 
-/// A DDL on a captured table.
+/// A DDL statement on a captured table, as read from the redo.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ddl<'a> {
     /// Position of the DDL row.
@@ -31,7 +31,8 @@ pub struct Ddl<'a> {
 /// The effect of a DDL, which determines what is published.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Neither rows nor layout changed. Only an ops event is published.
+    /// The statement changed neither the table's rows nor its layout. Only an operational event is
+    /// published.
     Seen,
     /// The layout is unchanged. A DDL record is published.
     Kept,
@@ -42,13 +43,14 @@ pub enum Effect {
         /// The new layout version.
         version: Arc<LayoutVersion>,
         /// Whether the version's description must still be stored before its first row. False if
-        /// the statement is being read again.
+        /// the DDL statement was already applied and is being mined again.
         is_new: bool,
     },
-    /// No table has this name any more. A DDL record is published.
+    /// The table was dropped or renamed, so its old name no longer exists. A DDL record is
+    /// published.
     Forgotten {
-        /// The table's new name, if it was renamed. If that name is captured, its layout must be
-        /// applied with [`DdlClass::Create`].
+        /// The table's new name, if it was renamed. If the new name is captured, the caller must
+        /// apply the statement again for that name, as [`DdlClass::Create`].
         renamed_to: Option<TableName>,
     },
 }
@@ -62,8 +64,8 @@ impl Effect {
 }
 
 impl WrittenName {
-    /// Resolves this name in a statement about `table`, which supplies the PDB and the default
-    /// owner.
+    /// Returns the fully qualified form of this name. The PDB comes from `table`, as does the owner
+    /// if the statement omits it.
     pub fn beside(&self, table: &TableName) -> TableName {
         TableName {
             pdb: table.pdb.clone(),
@@ -144,8 +146,8 @@ impl Layouts {
         }
     }
 
-    /// Remembers that a table has a new name, so that its ids and hidden columns can follow it. The
-    /// old name need not be captured.
+    /// Records a table rename, so that the table keeps its ids and its excluded or masked columns
+    /// under the new name. The old name need not be captured.
     pub(crate) fn note_rename(&mut self, from: &TableName, to: &TableName) {
         let last = self.renamed.remove(from).or_else(|| self.current(from).cloned());
         // A table in the recycle bin is dropped.
@@ -167,8 +169,11 @@ impl Layouts {
     }
 }
 
-/// Returns true if the statement frees a column's name or creates a new table under an existing
-/// name. The layout may still look unchanged, because later DDL may have reused the name.
+/// Returns true if the statement drops or renames a column, or creates a new table under an
+/// existing name.
+///
+/// The layout in the dictionary may still look unchanged, because later DDL may have reused the
+/// name.
 fn changes_identity(versions: &TableVersions, ddl: &Ddl<'_>, edit: &ColumnEdit) -> bool {
     versions.current().is_some_and(|current| match ddl.class {
         DdlClass::Create => current.from < ddl.at.scn,
@@ -176,8 +181,10 @@ fn changes_identity(versions: &TableVersions, ddl: &Ddl<'_>, edit: &ColumnEdit) 
     })
 }
 
-/// Returns the earlier version from which the version created by `ddl` inherits. If a table was
-/// just renamed to this name, `renamed` is its last version under the old name.
+/// Returns the earlier layout version from which the version created by `ddl` inherits its ids and
+/// hidden columns.
+///
+/// If the table was just renamed, `renamed` is its last version under the old name.
 fn predecessor<'a>(
     versions: &'a TableVersions,
     ddl: &Ddl<'_>,

@@ -119,11 +119,12 @@ impl ColumnType {
         self.can_be_read() && !self.is_lob() && !matches!(self, Self::Long | Self::LongRaw)
     }
 
-    /// Returns true if rows can be looked up and ordered by a value's text.
+    /// Returns true if a query can look up and order rows by a value of this type that is bound as
+    /// text.
     ///
-    /// That excludes national types, whose characters may not exist in a bind's character set. It
-    /// also excludes zoned timestamps, where one instant has many texts, and binary floats, which
-    /// have no exact text.
+    /// National character types are excluded, because the bind variable's character set may lack
+    /// their characters. Timestamps with a time zone are excluded, because one instant has many
+    /// texts. Binary floats are excluded, because they have no exact text.
     pub const fn can_be_compared(&self) -> bool {
         use ColumnType::{Char, Date, Number, Raw, Timestamp, Varchar2};
         matches!(self, Number | Varchar2 | Char | Date | Timestamp { .. } | Raw)
@@ -169,7 +170,8 @@ pub fn is_system_column(name: &str) -> bool {
 const INLINE_BYTES: u32 = 4_000;
 
 impl ColumnLayout {
-    /// Returns true if the column's value may follow its row change in pieces.
+    /// Returns true if LogMiner may write the column's value in separate redo rows after the row
+    /// change.
     pub(crate) fn has_pieces(&self) -> bool {
         // A length counts characters, which have up to four bytes.
         let is_long = self.length > Some(INLINE_BYTES / 4);

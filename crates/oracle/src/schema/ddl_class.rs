@@ -43,8 +43,8 @@ pub enum DdlClass {
     },
     /// Neither rows nor their layout changed.
     NoChange,
-    /// An unrecognized statement. Objects and layout are looked up again, and the statement is
-    /// published to consumers.
+    /// An unrecognized statement. The connector looks up the object numbers and the table layout
+    /// again, and publishes the statement to consumers.
     Unknown,
 }
 
@@ -171,7 +171,8 @@ pub fn classify(sql: &str) -> DdlClass {
     }
 }
 
-/// Returns the table that a statement about a table names first.
+/// Returns the name of the first table that a DDL statement mentions, if the statement is about a
+/// table.
 pub(crate) fn table_named(sql: &str) -> Option<WrittenName> {
     let mut rest = words(sql);
     if !rest.next()?.is("RENAME") && !matches!(object(&mut rest), Object::Table) {
@@ -382,8 +383,10 @@ fn enable(rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// Classifies an ALTER TABLE that begins with a storage clause. It changes columns if ADD, MODIFY
-/// or DROP follows. After ILM, NO or ANNOTATIONS, those words belong to the storage clause itself.
+/// Classifies an ALTER TABLE that begins with a storage clause.
+///
+/// A later ADD, MODIFY or DROP counts as a column change. The exception is a clause that begins
+/// with ILM, NO or ANNOTATIONS, which uses those words itself.
 fn storage(verb: &str, clauses: Words<'_>) -> DdlClass {
     let is_alone = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
     let is_more = !is_alone && outside(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));

@@ -8,8 +8,10 @@ use super::ddl_words::{Word, words};
 const HARMLESS: [&str; 8] =
     ["COMMENT", "GRANT", "REVOKE", "ANALYZE", "AUDIT", "NOAUDIT", "ASSOCIATE", "DISASSOCIATE"];
 
-/// Object kinds that are not tables and contain none. A materialized view has a table, and dropping
-/// a user or tablespace drops its tables, so those are not listed.
+/// Kinds of database object that are not tables and contain no tables.
+///
+/// Materialized views are not listed, because each has a table. Users and tablespaces are not
+/// listed, because dropping one drops its tables.
 const NOT_TABLES: [&str; 17] = [
     "CONTEXT",
     "DIMENSION",

@@ -1,8 +1,9 @@
-//! Assigns ids to a layout version, and remembers the names under which rules hid its columns
-//! (rules R9 and R10).
+//! Assigns stable table and column ids to a layout version (rule R9). Also records the former names
+//! of excluded or masked columns, so that they stay hidden after a rename (rule R10).
 //!
-//! A layout is read after its DDL, so it may include later DDL. A column keeps its id only where
-//! the statement and the order of the columns agree with the layout.
+//! A layout is read from the dictionary after its DDL statement, so it may include the effect of
+//! later DDL. A column therefore keeps its id only if the statement and the column order agree with
+//! the layout.
 
 use std::collections::BTreeMap;
 
@@ -23,22 +24,23 @@ pub struct Identity {
     /// The table's object number, which survives a rename.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) object: Option<u64>,
-    /// The columns, by name.
+    /// The id and the former names of each column, keyed by the column's current name.
     pub(crate) columns: BTreeMap<String, ColumnIdentity>,
     /// The ids of the columns that a DDL statement is known to have dropped.
     pub(crate) dropped: Vec<String>,
-    /// Whether a column with a new id may hold values that consumers know under another id.
+    /// Whether a column that received a new id may really be an existing column, which consumers
+    /// know under its old id.
     pub(crate) is_unproven: bool,
-    /// The names of excluded or masked columns that disappeared without a statement known to drop
-    /// them. A later statement may bring the columns back.
+    /// The names of excluded or masked columns that disappeared from the layout, although no known
+    /// DDL statement dropped them. The columns may reappear after a later statement.
     lost: Vec<FormerName>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ColumnIdentity {
     pub(crate) id: String,
-    /// The names under which an exclusion or masking rule matched the values that this column holds
-    /// or may hold. Those rules still apply after a rename.
+    /// The former names of this column that an exclusion or masking rule matched, including names
+    /// that it may have had. The rules for those names still apply after a rename.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     hidden_as: Vec<FormerName>,
 }
@@ -61,15 +63,15 @@ pub(crate) struct RuleName<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum Predecessor<'a> {
     None,
-    /// The same table, possibly under another name.
+    /// A version of the same table, which may have had another name.
     Same(&'a LayoutVersion),
-    /// Another table, whose rows the new one may have copied.
+    /// A version of a different table, whose rows may have been copied into the new table.
     Other(&'a LayoutVersion),
 }
 
 impl LayoutVersion {
-    /// Returns the names against which a column's exclusion and masking rules are matched: its
-    /// current name, then the former names under which its values were hidden.
+    /// Returns the names against which exclusion and masking rules are matched for a column. The
+    /// current name comes first, followed by the former names that a rule matched.
     pub(crate) fn rule_names<'a>(&'a self, column: &'a str) -> impl Iterator<Item = RuleName<'a>> {
         let former = self.identity.columns.get(column).into_iter().flat_map(|own| &own.hidden_as);
         let former = former.map(|FormerName { pdb, owner, table, column }| RuleName {
@@ -170,9 +172,11 @@ impl LayoutVersion {
         };
     }
 
-    /// Hides each column that has the same name as an excluded or masked column of `before`, the
-    /// table that this one replaces. If such a column has no namesake here, all columns with new
-    /// names are hidden too.
+    /// Carries over the excluded and masked columns of `before`, the table that this table
+    /// replaces.
+    ///
+    /// A column with the same name as one of those columns is hidden. If one of them has no column
+    /// of the same name here, every column with a new name is hidden too.
     pub(crate) fn replace(&mut self, before: &Self, hides: &IsExcluded) {
         let names = self.columns.iter().map(|column| column.name.clone());
         let new: Vec<String> = names.filter(|name| before.column(name).is_none()).collect();
@@ -185,9 +189,11 @@ impl LayoutVersion {
         }
     }
 
-    /// Hides every column that may be an excluded or masked column of `before` under another name,
-    /// and gives it a new id. This is needed after DDL statements were skipped, because they may
-    /// have renamed the hidden column to a name that another column had.
+    /// Hides every column that may be a renamed excluded or masked column of `before`, and gives it
+    /// a new id.
+    ///
+    /// This is needed after DDL statements were skipped. They may have given the hidden column the
+    /// former name of another column.
     pub(crate) fn distrust_names(&mut self, before: &Self, hides: &IsExcluded) {
         for (index, old) in before.columns.iter().enumerate() {
             let hidden = before.hidden_names(&old.name, hides);

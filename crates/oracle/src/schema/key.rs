@@ -5,15 +5,16 @@ use crate::{Code, ColumnLayout, OracleError, TableLayout, TableName};
 /// The origin of a table's record key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeySource {
-    /// `cdc.key.columns`.
+    /// The key columns are configured in `cdc.key.columns`.
     Override,
     /// The primary key.
     PrimaryKey,
-    /// The named unique index: the first by name whose columns are all NOT NULL.
+    /// The key comes from the unique index with this name. It is the first index in name order
+    /// whose columns are all NOT NULL.
     UniqueIndex(String),
-    /// The ROWID: there is no key, and `cdc.key.missing` is `rowid`.
+    /// The ROWID is the key, because the table has no key and `cdc.key.missing` is `rowid`.
     RowId,
-    /// There is no key, and `cdc.key.missing` is `none`.
+    /// Records have no key, because the table has none and `cdc.key.missing` is `none`.
     None,
 }
 

@@ -1,9 +1,10 @@
 //! Versioned layouts of captured tables, and the effect of DDL on them.
 //!
-//! A layout always comes from the dictionary; a DDL's text triggers the lookup and
-//! proves the ids. Each change
-//! keeps the version that was current at its row, so a change buffered before a DDL is decoded with
-//! the old layout.
+//! A layout is always read from the data dictionary. The text of a DDL statement only triggers that
+//! lookup and shows which columns keep their ids.
+//!
+//! Each change keeps the layout version that was current when its redo row was read. A change that
+//! was buffered before a DDL statement is therefore decoded with the old layout.
 
 pub mod apply;
 mod column_edit;

@@ -1,7 +1,8 @@
-//! Follows hidden columns by object number (rule R10).
+//! Tracks tables by Oracle object number, so that excluded and masked columns stay hidden when a
+//! table is renamed (rule R10).
 //!
-//! Rows are attributed to the name that the dictionary gives their object, which may result from
-//! renames that are unread, were skipped, or were read before a restart.
+//! A redo row gets the table name that its object currently has in the dictionary. That name may
+//! result from a rename that has not been mined yet, was skipped, or was mined before a restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ pub(super) struct ObjectHistory {
 }
 
 impl ObjectHistory {
-    /// Records a stored version, unless a newer one of its object is known.
+    /// Records a stored layout version as the newest of its Oracle object, unless a newer version
+    /// of that object is known.
     pub(super) fn restore(&mut self, version: &LayoutVersion) {
         let Some(number) = version.identity.object else { return };
         let known = self.newest.get(&ObjectKey::new(&version.table, number));
@@ -53,8 +55,10 @@ impl ObjectHistory {
         }
     }
 
-    /// Returns the newest version of the object that now has the name `table`. Returns `None` if
-    /// that version has the same table name and `current` already belongs to the object.
+    /// Returns the newest layout version of the Oracle object that is now named `table`.
+    ///
+    /// Returns `None` if nothing was renamed: `current` already belongs to that object, and the
+    /// object's newest version has the name `table`.
     fn other_version(
         &self,
         table: &TableName,
@@ -81,11 +85,11 @@ impl Layouts {
         version
     }
 
-    /// Records the object number of each captured table. Returns the current versions that must now
-    /// hide more columns, because their table name has passed to another object.
+    /// Records the object number of each captured table. Returns the current layout versions that
+    /// must hide more columns, because their table name now refers to another object.
     ///
-    /// They are amended in memory only: the rename creates the next version, and each start repeats
-    /// this call.
+    /// Those versions are changed only in memory. Mining the rename creates the next stored
+    /// version, and every task start repeats this call.
     pub(crate) fn follow_objects(
         &mut self,
         numbers: BTreeMap<Arc<TableName>, u64>,

@@ -68,13 +68,15 @@ fn address(block: u64) -> RedoAddress {
     RedoAddress { block, ..RedoAddress::start_of_log(7) }
 }
 
-/// Returns a cursor without a thread, at an SCN and optionally a block.
+/// Returns a mining cursor at `scn` that names no redo thread. If `block` is given, the last
+/// applied redo address is in that block.
 pub(crate) fn cursor(scn: u64, block: Option<u64>) -> Cursor {
     let marks = block.map_or(Marks::None, |block| Marks::AnyThread(address(block)));
     Cursor { scn: Scn(scn), marks }
 }
 
-/// Returns a cursor with a mark at the given block in each thread.
+/// Returns a mining cursor at `scn`. Each pair in `marks` gives a redo thread and the block of its
+/// last applied address.
 pub(crate) fn threads(scn: u64, marks: &[(u32, u64)]) -> Cursor {
     let marks = marks.iter().map(|(thread, block)| (RedoThread(*thread), address(*block)));
     Cursor { scn: Scn(scn), marks: Marks::Threads(marks.collect()) }

@@ -11,9 +11,10 @@ use crate::{Code, Cursor, Marks, OracleError, Scn, TableLayout, TableName};
 /// The time of a table's last DDL, plus [`TIME_SLACK_US`](super::TIME_SLACK_US).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LastDdl {
-    /// Too long ago for the database to map it to an SCN (ORA-08180), which means several days.
+    /// The table's last DDL is too old for the database to map its time to an SCN (ORA-08180). It
+    /// is then at least several days old.
     LongAgo,
-    /// At this SCN (`TIMESTAMP_TO_SCN`).
+    /// The table's last DDL was at this SCN, according to `TIMESTAMP_TO_SCN`.
     At(Scn),
 }
 
@@ -30,14 +31,17 @@ enum LayoutDecision {
     Keep,
     /// Use the dictionary's layout from now on.
     Adopt,
-    /// The layouts differ, and no unread DDL explains it.
+    /// The stored layout differs from the dictionary's, and no DDL that is still to be mined
+    /// explains the difference.
     Mismatch,
 }
 
 impl Layouts {
-    /// Loads the stored layout versions. A version after `resume` is dropped if the current key
-    /// rules would not choose its key, so that the dictionary is read again when its DDL is mined
-    /// again.
+    /// Loads the stored layout versions at startup.
+    ///
+    /// A version that begins after `resume` is dropped if its record key no longer agrees with the
+    /// configured key rules. The layout is then read from the dictionary again when the version's
+    /// DDL statement is mined.
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
         for mut version in stored {
             version.adopt_ids();
@@ -107,9 +111,11 @@ impl Layouts {
     }
 }
 
-/// Decides whether to use the stored layout or the dictionary's. The key may differ because the
-/// configuration changed. A position without redo addresses was set by hand, so DDL before it does
-/// not matter.
+/// Decides whether to keep a table's stored layout or to use the layout in the dictionary.
+///
+/// A different record key is accepted, because the configuration may have changed. Different
+/// columns are accepted if the position has no redo addresses, because an operator then set it and
+/// earlier DDL does not matter.
 fn verdict(
     current: &LayoutVersion,
     layout: &TableLayout,

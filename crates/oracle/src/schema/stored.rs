@@ -1,5 +1,7 @@
-//! Stores layout versions as table descriptions in the schema topic. The public part of a
-//! description omits uncaptured columns, and its notes hold the complete version for this source.
+//! Stores layout versions as table descriptions in the schema topic.
+//!
+//! The column list of a description omits uncaptured columns. Its `notes` field contains the
+//! complete layout version, which this connector reads back.
 
 use std::borrow::Cow;
 
@@ -17,7 +19,8 @@ use crate::{
     TableName,
 };
 
-/// The source-specific notes of a description. 64-bit numbers are stored as text.
+/// The Oracle-specific data in the `notes` field of a table description. 64-bit numbers are stored
+/// as text.
 #[derive(Serialize, Deserialize)]
 struct Notes<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,7 +66,8 @@ struct StoredPoint {
 }
 
 impl TableName {
-    /// Returns the table's name as used in descriptions, in a form whose parts are unambiguous.
+    /// Returns the qualified table name as it is written in table descriptions. The PDB, owner and
+    /// table can be told apart unambiguously.
     pub fn described(&self) -> String {
         match &self.pdb {
             Some(pdb) => contained_name(pdb, &self.owner, &self.table),

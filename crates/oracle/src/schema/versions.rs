@@ -17,7 +17,7 @@ use crate::{
 /// One version of a table's layout, valid from a given SCN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LayoutVersion {
-    /// The table.
+    /// The table that this layout version describes.
     pub table: TableName,
     /// The version number, starting at 1. It is never reused for the same table name.
     pub number: u32,
@@ -51,8 +51,11 @@ impl LayoutVersion {
         self.columns == layout.columns && self.key == *key && self.logging == layout.logging
     }
 
-    /// Returns true if this version began at or before the cursor. Compares addresses if both have
-    /// one, because a private strand's redo reaches the log late, under its old SCN.
+    /// Returns true if this layout version began at or before the cursor `resume`.
+    ///
+    /// Redo addresses are compared if both the version and the cursor have one. SCNs are only a
+    /// fallback, because Oracle writes the redo of a private strand to the log late, under its old
+    /// SCN.
     pub(crate) fn began_by(&self, resume: &Cursor) -> bool {
         let mark = self.ddl.and_then(|ddl| Some((ddl.address?, mark(resume, ddl)?)));
         mark.map_or(self.from <= resume.scn, |(address, mark)| address <= mark)
@@ -99,7 +102,8 @@ impl TableVersions {
         self.last_number.saturating_add(1)
     }
 
-    /// Adds a stored version if `is_useful`. Its number stays reserved either way.
+    /// Adds a stored layout version, or discards it if `is_useful` is false. In both cases, its
+    /// version number is never assigned again.
     pub(crate) fn restore(&mut self, version: LayoutVersion, is_useful: bool) {
         self.last_number = self.last_number.max(version.number);
         if is_useful {
@@ -130,7 +134,8 @@ impl TableVersions {
         }
     }
 
-    /// Returns the version in effect at the cursor, or else the oldest.
+    /// Returns the layout version in effect at the cursor `resume`. If every version begins later,
+    /// returns the oldest.
     pub(crate) fn held_at(&self, resume: &Cursor) -> Option<&Arc<LayoutVersion>> {
         let held = self.all.iter().rev().find(|version| version.began_by(resume));
         held.or_else(|| self.all.first())
@@ -152,7 +157,8 @@ pub struct Layouts {
     pub(crate) rules: KeyRules,
     pub(crate) is_excluded: IsExcluded,
     pub(crate) tables: BTreeMap<TableName, TableVersions>,
-    /// The last version of each renamed table, by its new name, until that name has a version.
+    /// The last layout version of each renamed table, keyed by the table's new name. An entry is
+    /// kept until the new name has its own version.
     pub(crate) renamed: BTreeMap<TableName, Arc<LayoutVersion>>,
     pub(super) objects: ObjectHistory,
 }
@@ -243,14 +249,16 @@ impl Layouts {
         columns.any(|column| self.withholds(version, &column.name))
     }
 
-    /// Drops the versions that no row from `resume` on can have. Rows of earlier transactions that
-    /// are kept elsewhere must be taken into account too.
+    /// Drops the layout versions that no redo row at or after `resume` can use.
+    ///
+    /// The caller must choose `resume` early enough to cover the rows of earlier transactions that
+    /// are still kept elsewhere.
     pub fn prune(&mut self, resume: &Cursor) {
         self.tables.values_mut().for_each(|versions| versions.prune(resume));
     }
 
-    /// Returns the tables whose key an index may affect: the table `on` if given, or else those
-    /// that use the index as their key.
+    /// Returns the tables whose record key may be affected by DDL on an index. That is the table
+    /// `on` if given, and otherwise every table whose key is this index.
     pub fn keyed_by(&self, index: &str, on: Option<&TableName>) -> Vec<TableName> {
         let is_on = |version: &LayoutVersion| match on {
             Some(table) => version.table == *table,
@@ -267,7 +275,7 @@ impl Layouts {
     }
 }
 
-/// Returns the command line that moves the position, for use in remedies.
+/// Returns the command line that moves the connector's offset to `scn`, for use in error messages.
 pub(crate) fn move_position(scn: &str, flags: &str) -> String {
     format!("highwater offsets set {CONNECTOR_NAME} --scn {scn} {flags}--reason TEXT --resume")
 }

@@ -1,4 +1,4 @@
-//! Debezium's common keys, as they apply to the Oracle source.
+//! The configuration keys shared by Debezium's connectors, as they apply to the Oracle source.
 
 use std::collections::BTreeMap;
 
@@ -45,8 +45,8 @@ pub(super) fn keys() -> Vec<ConfigKey> {
     all
 }
 
-/// Returns the connector's own keys of a configuration, with the defaults that the worker would add.
-/// For commands that run without a server.
+/// Returns the properties in `all` that the connector itself reads, plus the defaults that the
+/// worker would add. Commands that run without a server use this function.
 pub fn own_properties(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let (keys, mut own) = (keys(), all.clone());
     let is_common = |name: &str| keys.iter().any(|key| key.covers(name));
@@ -97,7 +97,8 @@ fn skipped(config: &Config) -> Result<Vec<Verb>, Problem> {
     verbs.collect::<Result<_, _>>().map_err(|what| Problem::new(SKIPPED, what))
 }
 
-/// Returns the pattern that captures the signal table, if there is one.
+/// Returns the include pattern that captures Debezium's signal table, or `None` if no signal table
+/// is configured.
 pub(super) fn signal_table_pattern(config: &Config) -> Option<String> {
     let name = options(config).ok()?.signal_table?;
     // The first of three parts names the database, which is part of a table's name only if it is a PDB.
@@ -109,7 +110,8 @@ pub(super) fn signal_table_pattern(config: &Config) -> Option<String> {
     })
 }
 
-/// Rejects a signal table whose rows would never be seen.
+/// Returns a problem if the signal table's name is malformed or the table is not captured, because
+/// its signals would never be read.
 fn signal_table_problem(config: &Config, name: &str) -> Option<Problem> {
     let pdbs: Vec<String> = config.list("cdc.database.pdbs").into_iter().map(Into::into).collect();
     let (pdb, owner, table) = match name.split('.').collect::<Vec<_>>()[..] {

@@ -9,8 +9,8 @@ use crate::transaction::lob::assembler::LobMode;
 use crate::{Code, Database, OracleError};
 
 impl Settings {
-    /// Returns the settings for an engine that mines `database`, in the task run with this journal
-    /// generation number.
+    /// Returns the settings for an engine that mines `database` and whose records carry
+    /// `generation`.
     ///
     /// # Errors
     /// Fails with CDC-6004 if the topic name template is invalid.

@@ -15,7 +15,8 @@ struct Fixed {
     taken: &'static [&'static str],
     /// The key's default in OSO's connector ([`CLASS`]), if Highwater does not support that value.
     their_default: Option<&'static str>,
-    /// The reason and the remedy, used in the reference and in the error message.
+    /// The explanation of why other values are unsupported, and what to do instead. It appears in
+    /// the configuration reference and in the error message.
     why: &'static str,
 }
 

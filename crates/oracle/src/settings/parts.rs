@@ -28,7 +28,7 @@ pub struct QuerySettings {
     pub fetch_size: usize,
     /// Maximum number of table rows per fetch.
     pub table_fetch_size: usize,
-    /// The most connections that read a snapshot chunk.
+    /// Maximum number of database connections that read one snapshot chunk in parallel.
     pub table_readers: usize,
     /// Timeout for the query of a mining step.
     pub timeout: Duration,

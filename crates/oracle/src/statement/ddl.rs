@@ -19,7 +19,7 @@ pub enum DdlKind {
     DropTable,
     /// Truncates a table.
     TruncateTable,
-    /// Anything else.
+    /// Any statement that does not create, alter, rename, drop or truncate a table.
     Other,
 }
 

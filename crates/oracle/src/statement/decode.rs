@@ -36,7 +36,8 @@ struct Fault {
 }
 
 impl Fault {
-    /// Converts a JSON syntax error, which gives a position but no value.
+    /// Converts the syntax error of an input line that is not valid JSON. The message gives a
+    /// position and quotes no value.
     fn line(error: &serde_json::Error) -> Self {
         let at = error.column().saturating_sub(1);
         Self { code: "no_json", message: format!("the line is not valid JSON: {error}"), at }
@@ -108,7 +109,8 @@ const fn plain(code: u64) -> &'static str {
     }
 }
 
-/// Returns the members that every result has.
+/// Returns the JSON members that every decoded line has. The row values and the ROWID are initially
+/// null.
 fn members(op: &str, owner: Option<&str>, table: Option<&str>) -> Members {
     let mut members = Members::new();
     members.insert("op".to_owned(), op.into());
@@ -184,8 +186,8 @@ fn hinted(value: Value) -> Value {
     members.into()
 }
 
-/// Returns the JSON members for a write to a large object or similar column: the table row that is
-/// written, and the extra member `said`.
+/// Returns the JSON members for a write to a large object, XML document or extended string. They
+/// identify the table row, and `said` is added as one more member.
 fn written(op: &str, row: Option<&WrittenRow<'_>>, said: (&str, Value)) -> Members {
     let owner = row.map(|row| row.owner.as_ref());
     let mut members = members(op, owner, row.map(|row| row.table.as_ref()));

@@ -10,9 +10,9 @@ use super::scanner::Quoted;
 
 /// Returns the unescaped text of the literal in a piece of an XML document or extended string.
 ///
-/// XML pieces and extended strings may or may not have their inner quotes doubled, and the declared
-/// `amount` decides. If it is absent or matches neither reading, paired quotes are treated as
-/// escapes, as in SQL.
+/// LogMiner may or may not double the quotes inside such a literal. The interpretation whose length
+/// equals the declared `amount` is used. If `amount` is absent or matches neither, a doubled quote
+/// is read as one quote, as in SQL.
 pub(super) fn meant(
     written: Quoted<'_>,
     amount: Option<u64>,

@@ -6,7 +6,8 @@ use super::error::StatementError;
 use super::national::National;
 use super::scanner::{Quoted, Scanner};
 
-/// A value of a column. Text stays text: no number, date or byte is converted.
+/// A column value as written in redo SQL. Numbers, dates and bytes are kept as text and are not
+/// converted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Literal<'a> {
     /// `NULL`, and `IS NULL` in a WHERE clause.
@@ -15,7 +16,7 @@ pub enum Literal<'a> {
     Unsupported,
     /// `'text'`, or a number with or without quotes.
     Text(Cow<'a, str>),
-    /// `UNISTR('text')` with its escapes read: NCHAR and NVARCHAR2.
+    /// An NCHAR or NVARCHAR2 value, written as `UNISTR('text')`. Its escapes are already decoded.
     National(Cow<'a, str>),
     /// `TO_DATE('value', 'mask')`.
     Date {
@@ -31,7 +32,8 @@ pub enum Literal<'a> {
         /// The format mask, if the release writes one.
         mask: Option<Cow<'a, str>>,
     },
-    /// `TO_TIMESTAMP_TZ('value')`; without an offset for a column WITH LOCAL TIME ZONE.
+    /// A timestamp written as `TO_TIMESTAMP_TZ('value')`. The value has no UTC offset if the column
+    /// is a TIMESTAMP WITH LOCAL TIME ZONE.
     TimestampTz {
         /// The timestamp, in the mask's format or else the session's.
         value: Cow<'a, str>,
@@ -394,9 +396,11 @@ fn joined<'a>(
     Ok(whole)
 }
 
-/// Consumes the name of an object type's constructor, such as `MDSYS.SDO_GEOMETRY`, and returns
-/// true if it is one. Only XMLTYPE and BFILENAME need no owner. Other functions are rejected,
-/// because their value is unknown.
+/// Consumes a possibly qualified name, and returns true if it names an object type's constructor,
+/// such as `MDSYS.SDO_GEOMETRY`.
+///
+/// The only unqualified names accepted are XMLTYPE and BFILENAME. Other functions are rejected,
+/// because their result is unknown.
 pub(super) fn constructor_name(scanner: &mut Scanner<'_>) -> bool {
     let word = scanner.peek_word();
     let is_built_in = ["xmltype", "bfilename"].iter().any(|it| word.eq_ignore_ascii_case(it));

@@ -13,9 +13,11 @@ use super::written_column::{WrittenColumn, WrittenRow, selected};
 /// A parsed PL/SQL block that operates on a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobStatement<'a> {
-    /// The object's column. `None` if the block uses the locator of an earlier row.
+    /// The column that contains the large object. `None` if the block uses the locator of an
+    /// earlier redo row.
     pub column: Option<Cow<'a, str>>,
-    /// The object's table row. `None` if the block uses the locator of an earlier row.
+    /// The table row that contains the large object. `None` if the block uses the locator of an
+    /// earlier redo row.
     pub row: Option<WrittenRow<'a>>,
     /// The operation on the object.
     pub piece: LobPiece<'a>,
@@ -29,7 +31,8 @@ pub enum LobPiece<'a> {
     Locator,
     /// Data was written at an offset.
     Write {
-        /// [`Literal::Text`], [`Literal::National`] or [`Literal::Raw`].
+        /// The data that was written: a [`Literal::Text`], [`Literal::National`] or
+        /// [`Literal::Raw`].
         data: Literal<'a>,
         /// The length that the block declares for the data.
         amount: u64,

@@ -223,7 +223,8 @@ impl<'a> Scanner<'a> {
             .ok_or(StatementError::unterminated(open))
     }
 
-    /// Consumes data from byte offset `from` up to the first quote that can close it.
+    /// Consumes a literal whose inner quotes may be undoubled, starting at byte offset `from`. The
+    /// literal ends at the first quote followed by text that LogMiner could write after a value.
     fn undoubled(
         &mut self,
         closing: Closing<'a>,

@@ -1,4 +1,5 @@
-//! Parses the header that names the column and table row of a value written in separate redo rows.
+//! Parses the first redo row of a large value. That row identifies the column and the table row;
+//! the value itself follows in later redo rows.
 
 use std::borrow::Cow;
 

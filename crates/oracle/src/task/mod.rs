@@ -42,7 +42,8 @@ impl OracleTask {
         Self { settings: Arc::new(settings), sessions, engine: None, action_query: None }
     }
 
-    /// Joins an engine that stopped by itself, and returns its error.
+    /// Waits for the thread of an engine that stopped without being asked to, and returns the
+    /// engine's error.
     async fn ended(&mut self) -> ConnectorError {
         let why = match self.engine.take() {
             Some(engine) => engine.end(self.settings.shutdown_timeout).await,
@@ -56,9 +57,11 @@ impl OracleTask {
         }
     }
 
-    /// Checks a stored offset that another connector may have written, and moves it back to the
-    /// start of the oldest transaction that was open at that offset. Returns the offset to store
-    /// instead, or `None` if no change is needed.
+    /// Returns a replacement for a stored offset that another connector may have written, or `None`
+    /// if no change is needed.
+    ///
+    /// The replacement is moved back to the start of the oldest transaction that was open at the
+    /// stored offset.
     async fn offset_for_takeover(
         &self,
         start: &Start,

@@ -40,7 +40,8 @@ impl SideTopics {
         Ok(last)
     }
 
-    /// If a poll is due, gives the engine the new records of both signal topics.
+    /// Passes new records from the connector's signal topic and Debezium's signal topic to the
+    /// engine. Does nothing until the poll interval has elapsed.
     pub(crate) fn pass_signals<O: RecordOutput>(
         &mut self,
         engine: &mut Engine<O>,
@@ -82,7 +83,8 @@ impl SideTopics {
         Ok(())
     }
 
-    /// Returns the next records that were not handled. A replaced topic is read from its start.
+    /// Returns the next unhandled records of a signal topic, with their offsets. If the topic was
+    /// deleted and recreated, it is read from its beginning.
     fn unread(
         &self,
         topic: &str,

@@ -98,9 +98,11 @@ impl EngineThread {
         }
     }
 
-    /// Stops the engine and returns its error, if any. Returns `None` if it stopped on request or
-    /// did not end within `patience`. In the latter case the thread is abandoned; a hung database
-    /// call ends with its own timeout.
+    /// Stops the engine and returns its error. Returns `None` if the engine stopped cleanly or did
+    /// not stop within `patience`.
+    ///
+    /// A thread that does not stop in time is abandoned. A hung database call ends with its own
+    /// timeout.
     pub(crate) async fn end(mut self, patience: Duration) -> Option<Stopped> {
         self.is_stopped.store(true, Ordering::Release);
         self.items.close();

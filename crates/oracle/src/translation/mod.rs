@@ -41,8 +41,8 @@ pub struct TranslationOptions {
     /// The old connector's offsets, as returned by Kafka Connect's REST API. The new connector
     /// starts from them.
     pub offsets: Option<Value>,
-    /// Whether consumers are ready for Highwater's own formats. Otherwise Debezium's formats are
-    /// kept, and Confluent's are reported as manual work.
+    /// Whether consumers accept Highwater's own record formats. If false, Debezium's formats are
+    /// preserved, and differences from Confluent's formats are reported as manual work.
     pub accepts_forms: bool,
 }
 

@@ -4,8 +4,8 @@ use highwater_connector::{PropertyOutcome, Translation};
 
 use super::{Properties, TranslationOptions};
 
-/// A list of space-separated property names, each entry with its rule. A name that ends in `*`
-/// matches by prefix. The first match wins.
+/// A table of translation rules. Each entry pairs space-separated property names with their rule. A
+/// name that ends in `*` matches by prefix, and the first match wins.
 pub(super) type Rules = &'static [(&'static str, Rule)];
 
 /// The translation rule for a property.
@@ -14,12 +14,13 @@ pub(super) enum Rule {
     Kept,
     /// The property is renamed to this key.
     Renamed(&'static str),
-    /// The property is renamed, and its value is mapped from a space-separated list of old values.
-    /// Any other value needs manual work.
+    /// The property is renamed to the given key, and its value is mapped. Each pair has
+    /// space-separated old values and their new value. An unlisted value needs manual work.
     Chosen(&'static str, &'static [(&'static str, &'static str)]),
     /// The property is dropped for this reason.
     Dropped(&'static str),
-    /// The property needs this manual work, unless it is empty or false.
+    /// The property must be migrated manually, as the text describes. An empty or false value needs
+    /// no work.
     Manual(&'static str),
     /// The property affects the record format. The text describes Highwater's format.
     Form(&'static str),
@@ -92,8 +93,8 @@ impl<'a> Translator<'a> {
         (PropertyOutcome::Mapped, format!("{key}={new}"))
     }
 
-    /// Reports a change of the record format. It counts as manual work unless accepted, because it
-    /// would break unprepared consumers.
+    /// Reports that a property's record format differs in Highwater. Without `--accept-forms`, this
+    /// is reported as manual work, because the new format would break unprepared consumers.
     pub(super) fn form(&mut self, key: &str, ours: &str) {
         match self.terms.accepts_forms {
             true => self.new.tell(key, PropertyOutcome::Changed, ours),

@@ -24,8 +24,8 @@ pub(super) fn entries(offsets: &Value) -> Result<Vec<Entry>, String> {
     })
 }
 
-/// Returns the takeover SCN from Debezium's offset. Its `scn` is where it would resume mining, but
-/// transactions that were open at its snapshot may be older.
+/// Returns the SCN at which to take over from Debezium. It is the lowest of the offset's `scn` and
+/// the start SCNs of the transactions that were open during Debezium's snapshot.
 pub(super) fn of_debezium(old: &Properties, entries: &[Entry]) -> Result<Scn, String> {
     let prefix = old.get("topic.prefix").or_else(|| old.get("database.server.name"));
     let is_its = |entry: &&Entry| {

@@ -96,7 +96,8 @@ impl Database for Oracle {
     }
 }
 
-/// Returns a list of patterns for names below the tables' owner. Patterns ignore case by default.
+/// Returns a comma-separated pattern list in which each of `names` is prefixed with the captured
+/// schema. Patterns ignore case by default.
 fn patterns(names: &[&str]) -> String {
     let patterns: Vec<_> = names.iter().map(|name| format!(r"{CAPTURED_OWNER}\.{name}")).collect();
     patterns.join(",")

@@ -46,7 +46,8 @@ impl Sessions for Simulated {
     }
 }
 
-/// A task store that holds the directly stored offsets and the journal's records.
+/// An in-memory task store with the offsets that the task stored directly and the records of the
+/// journal topic.
 #[derive(Default)]
 struct Stored(Mutex<Vec<SourceOffset>>, Mutex<Vec<OwnRecord>>);
 
@@ -112,8 +113,8 @@ impl Bench {
     }
 }
 
-/// Polls the task and acknowledges its records until the engine has run and then, for 1.5 s,
-/// neither advanced nor delivered a change. Returns the records.
+/// Polls the task and acknowledges its records until it is idle, and returns the records. The task
+/// is idle once it has neither advanced nor delivered a change for 1.5 s.
 async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
     let (mut records, mut heard) = (Vec::new(), Instant::now());
     let mut mined_to = None;

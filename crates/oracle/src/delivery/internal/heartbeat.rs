@@ -17,7 +17,8 @@ use crate::delivery::output::Delivery;
 pub enum HeartbeatReason {
     /// The task is starting and stores its position before any change.
     Start,
-    /// Nothing was delivered for a while.
+    /// No other record carries the current position, for example because nothing was delivered
+    /// during the heartbeat interval.
     Quiet,
 }
 
@@ -39,7 +40,8 @@ impl Delivery {
         self.last_heartbeat.is_none_or(|last| last.elapsed() >= *interval)
     }
 
-    /// Returns a heartbeat in Debezium's format, if those are enabled.
+    /// Returns a heartbeat record in Debezium's format, or `None` if Debezium heartbeats are
+    /// disabled.
     pub(crate) fn debezium_heartbeat(
         &mut self,
         position: Arc<dyn Position>,
@@ -51,7 +53,8 @@ impl Delivery {
         Some(SourceRecord { boundary: true, ..self.records.side(topic, heartbeat, position) })
     }
 
-    /// Returns a notification in Debezium's format, if there is a topic for those.
+    /// Returns a notification record in Debezium's format, or `None` if no notification topic is
+    /// configured.
     pub(crate) fn notification(
         &self,
         notification: &side::Notification,

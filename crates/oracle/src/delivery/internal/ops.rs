@@ -46,11 +46,12 @@ pub enum OpsKind {
     SnapshotChunkDone,
     /// A snapshot is complete.
     SnapshotComplete,
-    /// The answer to a signal.
+    /// The task acknowledges a signal and reports its outcome.
     SignalAck,
     /// An operator has moved the offset.
     OffsetsSet,
-    /// The task has started after changes that an operator skipped.
+    /// The task has started from an offset that an operator moved forward, so some changes were
+    /// skipped.
     Gap,
 }
 
@@ -144,7 +145,8 @@ impl OpsEvent {
         Self::new(OpsKind::Stop, details)
     }
 
-    /// Creates the event for the first split of a transaction, after `changes` changes.
+    /// Creates the event that reports that a database transaction is split across Kafka
+    /// transactions. The first split follows `changes` changes.
     pub(crate) fn split(committed: &Committed, changes: u64) -> Self {
         let details = vec![
             ("xid", committed.key.to_string()),

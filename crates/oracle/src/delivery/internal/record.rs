@@ -1,5 +1,5 @@
-//! Encoding of the connector's internal records: schemaless JSON on single-partition topics,
-//! outside source transactions.
+//! Encoding of the connector's internal records. They are schemaless JSON, are written to
+//! single-partition topics, and belong to no source transaction.
 
 use bytes::Bytes;
 use highwater_connector::Json;

@@ -50,7 +50,8 @@ fn image((id, name, pay): &Row) -> Value {
 
 const COLUMNS: [&str; 3] = ["ID", "NAME", "PAY"];
 
-/// Returns an insert (0), an update (1), a key change (2) or a delete.
+/// Returns a sample change chosen by `number`: 0 is an insert, 1 an update, 2 a key change, and any
+/// other number a delete.
 fn kind(number: u8, at: u32) -> Change {
     let (verb, sql) = match number {
         0 => (Verb::Insert, r#"insert into "HR"."EMP"("ID") values ('1')"#),
@@ -80,8 +81,10 @@ proptest! {
         prop_assert_eq!(&value(&deleted)["before"], &image(&before));
     }
 
-    /// Checks that a restart after any record loses nothing. The restart repeats only records that
-    /// the stored position does not cover, with all parts of a change together.
+    /// Checks that a restart after any record loses nothing.
+    ///
+    /// The restart may repeat only records that the stored position does not cover. If a change has
+    /// several records, they are repeated together.
     // dbz-2544
     #[test]
     fn restart_delivers_exactly_the_uncovered_changes(

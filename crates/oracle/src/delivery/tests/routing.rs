@@ -1,4 +1,5 @@
-//! Topics, keys, parts and positions.
+//! Tests of the topic, key and position of each record, including changes that produce several
+//! records.
 
 use bytes::Bytes;
 use highwater_connector::{OtherKey, RecordKind, TableDescription};

@@ -11,16 +11,18 @@ use crate::schema::ColumnType;
 /// A rewrite of a column's text into the syntax of its [`LogicalType`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rewrite {
-    /// A decimal gets exactly this many fractional digits.
+    /// Pads a decimal with zeros to exactly this many fractional digits.
     Scale(usize),
-    /// A whole number is accepted only if a `double` represents it exactly. Otherwise two keys
-    /// could become equal.
+    /// Accepts a whole number only if a `double` represents it exactly. Rounding could make two
+    /// different keys equal.
     ExactDouble,
-    /// A timestamp becomes ISO 8601 with its own offset, and at least this many fractional digits.
+    /// Formats a timestamp as ISO 8601 with at least this many fractional digits. The timestamp
+    /// keeps its UTC offset.
     Iso(usize),
-    /// An interval of years and months, with at most this many years.
+    /// Converts an INTERVAL YEAR TO MONTH. The field is the maximum number of years allowed.
     Months(u32),
-    /// An interval of at most this many days and a time, which must be whole microseconds.
+    /// Converts an INTERVAL DAY TO SECOND, which must be a whole number of microseconds. The field
+    /// is the maximum number of days allowed.
     Days(u32),
 }
 

@@ -18,11 +18,12 @@ use crate::statement::Literal;
 pub enum Form {
     /// Text: VARCHAR2, CHAR with its padding, NVARCHAR2, NCHAR, LONG, ROWID, UROWID.
     Text,
-    /// A NUMBER that is whole and fits into 64 bits: a JSON number.
+    /// An integer NUMBER that fits into 64 bits, written as a JSON number.
     Integer,
-    /// Any other NUMBER, and FLOAT: its digits as text.
+    /// A FLOAT, or a NUMBER that may be fractional or exceed 64 bits, written as a JSON string of
+    /// its digits.
     Decimal,
-    /// BINARY_FLOAT, BINARY_DOUBLE: a JSON number.
+    /// A BINARY_FLOAT or BINARY_DOUBLE, written as a JSON number.
     Float,
     /// DATE.
     Date,
@@ -36,13 +37,13 @@ pub enum Form {
     YearToMonth,
     /// INTERVAL DAY TO SECOND.
     DayToSecond,
-    /// RAW, LONG RAW: base64.
+    /// A RAW or LONG RAW value, written as base64.
     Raw,
-    /// CLOB, NCLOB: text.
+    /// A CLOB or NCLOB value, written as text.
     Clob,
-    /// BLOB: base64.
+    /// A BLOB value, written as base64.
     Blob,
-    /// XMLTYPE: text.
+    /// An XMLTYPE value, written as text.
     Xml,
     /// A type whose values are not read, such as BFILE, BOOLEAN, JSON, VECTOR or an object type.
     Unread,
@@ -102,7 +103,7 @@ impl Form {
         matches!(self, Self::Clob | Self::Blob | Self::Xml)
     }
 
-    /// Returns the column's type in the change model.
+    /// Returns the database-independent type that `highwater_cdc` uses for values of this kind.
     pub(crate) const fn logical_type(self) -> LogicalType {
         match self {
             Self::Integer => LogicalType::Int64,

@@ -17,8 +17,8 @@ pub(crate) fn is_mask(mask: &str, expected: &str) -> bool {
     mask == expected || expected.strip_prefix('S') == Some(mask)
 }
 
-/// Returns a DATE: `2024-05-06 07:08:09` or `0044-03-15 12:00:00 BC`. Like the functions below, returns `None` for
-/// other text.
+/// Returns the canonical text of a DATE, such as `2024-05-06 07:08:09` or `0044-03-15 12:00:00 BC`.
+/// Returns `None` if `text` is not a DATE.
 pub(crate) fn date<'a>(text: &'a str, out: &'a mut String) -> Option<&'a str> {
     let (text, era) = era(text);
     is_moment(text.as_bytes()).then(|| with_era(text, era, out))
@@ -38,13 +38,15 @@ pub(crate) fn zoned<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     Some(joined(&[wall_clock(local)?, offset, era], out))
 }
 
-/// Returns a TIMESTAMP WITH LOCAL TIME ZONE, which the sessions see in UTC: `2024-05-06 05:08:09+00:00`.
+/// Returns the canonical text of a TIMESTAMP WITH LOCAL TIME ZONE, such as `2024-05-06
+/// 05:08:09+00:00`. The connector's sessions read these values in UTC.
 pub(crate) fn local<'a>(text: &str, out: &'a mut String) -> Option<&'a str> {
     let (text, era) = era(text);
     Some(joined(&[wall_clock(text)?, "+00:00", era], out))
 }
 
-/// Splits a value into its unsigned text and the suffix for its era. `SYYYY` prints a minus sign or a space.
+/// Splits a date into its text without the sign and its era suffix, which is ` BC` or empty.
+/// Oracle's `SYYYY` format prints a minus sign for BC and a space otherwise.
 fn era(text: &str) -> (&str, &'static str) {
     match text.strip_prefix('-') {
         Some(unsigned) => (unsigned, BC),

@@ -20,7 +20,8 @@ impl Bench {
         Self { layouts, table: sample::table() }
     }
 
-    /// Applies a statement at an SCN, which also serves as its block and its time in seconds.
+    /// Applies a DDL statement at an SCN. The SCN is also used as the statement's redo block number
+    /// and as its time in seconds.
     fn apply(
         &mut self,
         scn: u64,

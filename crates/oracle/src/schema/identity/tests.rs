@@ -6,7 +6,8 @@ use crate::schema::sample::{self, cursor, point};
 use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, classify};
 use crate::{Scn, TableLayout, TableName};
 
-/// Starts from a table `HR.T (ID, A, SSN)` that release 0.2.0 stored, whose `SSN` is excluded.
+/// Test fixture for a series of DDL statements. It starts with a table `HR.T (ID, A, SSN)` as
+/// stored by release 0.2.0. The column `SSN` is excluded.
 struct Migration {
     layouts: Layouts,
     table: TableName,
@@ -24,7 +25,8 @@ impl Migration {
         self.layouts.current(&self.table).unwrap().clone()
     }
 
-    /// Applies a statement while the dictionary shows `columns`, restarts, and returns the change.
+    /// Applies a DDL statement while the dictionary shows `columns`, then simulates a restart.
+    /// Returns the resulting schema change as SQL.
     fn run(&mut self, sql: &str, columns: &[&str]) -> String {
         self.scn += 100;
         let before = self.current();
@@ -63,9 +65,11 @@ fn layout_of(table: &str, columns: &[&str]) -> TableLayout {
     TableLayout { name: named(table), ..sample::layout(columns) }
 }
 
-/// Methods for histories with several tables. Unless stated otherwise, each has `(ID, A, SSN)`.
+/// Helpers for tests with several tables. Unless stated otherwise, each table has the columns `(ID,
+/// A, SSN)`.
 impl Migration {
-    /// Applies a rename between captured names. `is_present` says if the dictionary has the new one.
+    /// Applies a rename from one captured table name to another. `is_present` is whether the
+    /// dictionary still has a table with the new name.
     fn rename(&mut self, from: &str, to: &str, is_present: bool) {
         self.scn += 100;
         let sql = &format!("RENAME {from} TO {to}");
@@ -78,14 +82,15 @@ impl Migration {
         self.layouts.apply(&created, layout).unwrap();
     }
 
-    /// Reads a table from the dictionary, at a position that was set by hand.
+    /// Starts capturing a table with this dictionary layout, as after an operator has set the
+    /// position manually.
     fn meet(&mut self, layout: TableLayout, last_ddl: LastDdl) {
         self.table = layout.name.clone();
         self.layouts.begin(layout, last_ddl, &cursor(self.scn, None)).unwrap();
     }
 
-    /// Assigns object numbers to the tables in this order, and returns the number of versions that
-    /// now hide more columns.
+    /// Assigns the object numbers 1, 2, and so on to `tables`. Returns the number of layout
+    /// versions that hide more columns as a result.
     fn list_objects(&mut self, tables: &[&str]) -> usize {
         let numbers = tables.iter().map(|table| Arc::new(named(table))).zip(1..);
         self.layouts.follow_objects(numbers.collect()).len()

@@ -10,7 +10,8 @@ use highwater_oracle::{RedoRow, Verb};
 use super::*;
 use crate::replay::corpus::Watched;
 
-/// Returns a connector with the keys that the worker adds.
+/// Returns a test connector configured with Debezium's defaults, JSON converters and the properties
+/// in `more`.
 fn bench(sessions: Arc<dyn Sessions>, path: RecordPath, more: &[(&str, &str)]) -> Bench {
     let own = [
         ("debezium.defaults", "true"),

@@ -9,7 +9,8 @@ const CHECK: &str = "cdc.takeover.check.transactions";
 /// The state of a database when the previous connector stopped.
 struct Handover {
     simulation: Simulation,
-    /// A position from before any open transaction began, with the same acknowledged commits.
+    /// An offset that resumes before the start of every open transaction. It acknowledges the same
+    /// commits as `journaled`.
     complete: SourceOffset,
     /// The position of a connector that has copied every open transaction to its journal.
     journaled: SourceOffset,
@@ -182,8 +183,8 @@ fn run_until_readable(simulation: &Simulation, actions: u64) {
     }
 }
 
-/// Takes over from a connector whose offset does not list its journal. Returns the changes that only one of
-/// the two delivers afterwards.
+/// Starts a new connector from a running connector's offset, with the journal fields removed.
+/// Returns the later changes that only one of the two connectors delivers.
 async fn differences(
     settings: SimulationSettings,
     downtime: u64,

@@ -134,9 +134,11 @@ fn rows_sharing_an_address_across_journal_chunks_are_kept() {
     });
 }
 
-/// Checks that the ROLLBACK row of an earlier transaction in the same undo slot does not close the
-/// current transaction's pending LOB change. That row has no sequence or address, so every mining
-/// step of its log reads it again.
+/// Checks that the ROLLBACK row of an earlier transaction does not end a pending LOB change of a
+/// later transaction in the same undo slot.
+///
+/// The ROLLBACK row has no transaction sequence number or redo address, so every mining step of its
+/// log reads it again.
 #[test]
 fn earlier_rollback_in_the_same_slot_closes_no_lob_change() {
     use Quirk::*;
@@ -168,8 +170,10 @@ fn earlier_rollback_in_the_same_slot_closes_no_lob_change() {
     });
 }
 
-/// Checks that the row that ends a rollback to a savepoint does not close a LOB change that its
-/// transaction began later. That row has no sequence or address, so every mining step of its log
+/// Checks that rereading the last row of a rollback to a savepoint does not end a LOB change that
+/// the transaction began later.
+///
+/// That row has no transaction sequence number or redo address, so every mining step of its log
 /// reads it again.
 #[test]
 fn reread_savepoint_rollback_closes_no_later_lob_change() {
@@ -197,9 +201,11 @@ fn reread_savepoint_rollback_closes_no_later_lob_change() {
     });
 }
 
-/// Checks that a row of a dropped object ends a mining step under both the online dictionary and a
-/// redo dictionary. The repeated step used to omit that row, so a following row that reached the
-/// log late moved the cursor past it.
+/// Checks that a redo row of a dropped object ends the mining step, whether LogMiner uses the
+/// online dictionary or a dictionary from the redo.
+///
+/// The step used to omit that row when it was repeated. A later row that reached the log late then
+/// moved the cursor past the omitted row.
 #[test]
 fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     use Quirk::*;

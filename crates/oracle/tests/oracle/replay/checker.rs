@@ -17,7 +17,8 @@ use crate::replay::settings;
 /// A change's identity: its commit position, which includes the thread, and its index.
 type Identity = (String, u64);
 
-/// Checks a run. The error describes the violation and lists the commits.
+/// Checks the records of a test run against the simulation's committed history. The error describes
+/// the violation and lists the commits.
 pub(crate) fn judge(run: &Run, plan: &Plan) -> Result<(), String> {
     judge_lanes(run, plan).map_err(|wrong| format!("{wrong}\n  {}", books(run)))
 }
@@ -59,9 +60,11 @@ pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
     has_definitions && (is_unknown || is_unseen_column && skipped_its_ddl(failure, run))
 }
 
-/// Returns true if an operator's forward move skipped the DDL that added the column named in the
-/// error. When a later DDL follows, neither the stored table definition nor the dictionary
-/// describes the rows in between.
+/// Returns true if the error names a column whose ADD statement was skipped when an operator moved
+/// the offset forward.
+///
+/// If another DDL statement follows, neither the stored layout nor the dictionary describes the
+/// rows between the two statements.
 fn skipped_its_ddl(failure: &OracleError, run: &Run) -> bool {
     let skip = run.edited.as_ref().filter(|edited| edited.intent == Intent::SkipForward);
     let (Some(skip), Some(column)) = (skip, failure.what.split('"').nth(1)) else { return false };
@@ -134,8 +137,10 @@ fn acknowledged(records: &[SourceRecord]) -> HashSet<Name> {
     records.iter().filter(is_last).map(|record| transaction_of(&value(record))).collect()
 }
 
-/// Decides the expected delivery of a transaction. A backward move loses no unacknowledged change,
-/// and a forward move delivers nothing earlier.
+/// Returns how much of a committed transaction the run must deliver, given any offset edit.
+///
+/// Moving the offset backward must lose no unacknowledged change. After a forward move, no commit
+/// before the new offset may be delivered.
 fn owed(
     run: &Run,
     edited: Option<&Edited>,
@@ -256,9 +261,11 @@ fn compare(
     }
 }
 
-/// Accepts a surplus update whose only new values are unavailable LOBs. The redo does not show how
-/// many `DBMS_LOB` calls a group of rows represents, so a partly rolled-back group is delivered as
-/// such an update.
+/// Accepts an unexpected update only if all of its changed values are the placeholder for an
+/// unavailable LOB.
+///
+/// The engine delivers such an update when a group of LOB writes is partly rolled back. The redo
+/// does not show how many `DBMS_LOB` calls the group contains.
 fn left_over(came: &Value, wrong: impl FnOnce() -> String) -> Result<(), String> {
     let (before, after) = (came["before"].as_object(), came["after"].as_object());
     let says_nothing = before.zip(after).is_some_and(|(before, after)| {

@@ -41,8 +41,8 @@ pub(crate) struct Edited {
 }
 
 impl Edit {
-    /// Chooses the target SCN: backward at most to the first start, or forward into new database
-    /// activity.
+    /// Chooses the SCN to which the offset is moved. A backward move goes no further than `began`,
+    /// the SCN of the first start. A forward move runs more database actions and skips them.
     pub(crate) fn scn(self, current: &SourceOffset, began: Scn, simulation: &Simulation) -> Scn {
         if self.intent == Intent::SkipForward {
             simulation.run(self.reach);

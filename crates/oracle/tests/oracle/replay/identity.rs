@@ -16,7 +16,8 @@ fn descriptions(watch: &Watch) -> Vec<TableDescription> {
     stored.map(|record| serde_json::from_value(value(&record)).unwrap()).collect()
 }
 
-/// Restarts with these descriptions and no column rules.
+/// Restarts an engine from the offset of `first`, with `tables` as the stored table descriptions
+/// and with no columns excluded or masked.
 fn restart(simulation: &Simulation, first: &Watch, tables: Vec<TableDescription>) -> Watch {
     let start = EngineStart { offset: Some(first.offset()), tables, ..EngineStart::default() };
     let session = Box::new(simulation.session());

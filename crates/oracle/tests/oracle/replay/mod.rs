@@ -1,6 +1,8 @@
-//! The central property test. For any history, stop and acknowledgement, the records delivered
-//! across all restarts equal each redo thread's committed history, in order. Only unacknowledged
-//! records are repeated.
+//! The main property test of the engine, run over random database histories, stops and
+//! acknowledgements.
+//!
+//! The records delivered across all restarts must equal each redo thread's committed changes, in
+//! order. Only unacknowledged records may be repeated.
 
 // suite: background timeout=3600
 
@@ -47,7 +49,8 @@ fn stop() -> impl Strategy<Value = Stop> {
     })
 }
 
-/// The quirks that the engine must tolerate.
+/// The irregular behaviors of real Oracle servers that the simulation imitates and the engine must
+/// tolerate.
 const QUIRKS: [Quirk; 17] = [
     Quirk::LateStrands,
     Quirk::ZeroAddress,
@@ -68,8 +71,8 @@ const QUIRKS: [Quirk; 17] = [
     Quirk::ClosedPdb,
 ];
 
-/// The quirks that change table definitions. The engine may stop at them, so most histories omit
-/// them.
+/// The simulation options that run DDL on tables. The engine may legitimately stop at such DDL, so
+/// most test histories omit these options.
 const DEFINITIONS: [Quirk; 2] = [Quirk::Partitions, Quirk::Ddl];
 
 /// Returns the quirks named in `HW_QUIRKS`, which every history gets.

@@ -324,8 +324,11 @@ fn rows_of_a_dropped_table_stop_only_if_it_may_have_been_captured() {
     }
 }
 
-/// Returns the records that an engine wrote before the commit of a transaction that it journaled. The engine
-/// reads after each piece except the first `unread`.
+/// Runs a transaction that writes a value in `pieces`, and returns the records that the engine
+/// wrote before the commit.
+///
+/// The engine journals the transaction immediately. It reads the redo after each piece, except
+/// after the first `unread` pieces.
 fn journaled(script: &Script, pieces: &[Piece<'_>], mut unread: usize) -> Vec<SourceRecord> {
     let mut watch = Watch::first(script.simulation(), |it| {
         (it.journal.threshold, it.journal.chunk_bytes) = (Duration::ZERO, 1 << 20);

@@ -20,7 +20,7 @@ use crate::replay::wire::{Served, Wire};
 pub(crate) struct Stop {
     /// Number of records that the engine emits before this stop.
     pub(crate) records: usize,
-    /// Percentage of those records that are acknowledged.
+    /// Percentage of the records emitted before this stop that are acknowledged.
     pub(crate) acknowledged: u8,
     /// The unacknowledged records that never reach the log.
     pub(crate) lost: Lost,
@@ -55,7 +55,7 @@ pub(crate) enum Delivery {
     ExactlyOnce,
 }
 
-/// The transactions that count as long and are journaled.
+/// The rule for which open transactions a test writes to the journal topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Long {
     None,
@@ -106,12 +106,12 @@ const MORE_STARTS: usize = 60;
 /// keeps retrying a mining step has failed by then.
 const QUIET: u32 = 30;
 
-/// Number of iterations of the engine's loop after the last database action in which faults still
-/// occur. Endless faults would prevent the run from finishing.
+/// Number of engine loop iterations for which faults are still injected after the last database
+/// action. Endless faults would prevent the run from finishing.
 const DISTURBED: u32 = 12;
 
-/// Number of iterations of the engine's loop after the last database action at which the engine is
-/// assumed to be stuck.
+/// Maximum number of engine loop iterations after the last database action. An engine that needs
+/// more is considered stuck.
 const MOST_TURNS: u32 = 5_000;
 
 /// The result of running a plan.
@@ -123,7 +123,7 @@ pub(crate) struct Run {
     pub(crate) edited: Option<Edited>,
     /// All records in the log, in order.
     pub(crate) log: Vec<SourceRecord>,
-    /// The starts after the first.
+    /// The restarts of the engine during this run.
     pub(crate) starts: Vec<Restart>,
     /// The offset that the first start stored.
     first: Option<SourceOffset>,
@@ -135,7 +135,7 @@ pub(crate) struct Run {
     pub(crate) journaled: usize,
 }
 
-/// A start after the first.
+/// A restart of the engine during a test run.
 #[derive(Clone, Debug)]
 pub(crate) struct Restart {
     /// The ranges of log records that the restart's position covers.
@@ -153,7 +153,8 @@ struct LimitedCollector {
     storing: StoragePolicy,
 }
 
-/// The share of one engine run's records that is stored.
+/// The rule that determines how many records of one engine run count as stored when the engine
+/// stops.
 #[derive(Clone, Copy)]
 struct StoragePolicy {
     /// Index of the run's first record in the log.
@@ -164,7 +165,8 @@ struct StoragePolicy {
 }
 
 impl StoragePolicy {
-    /// Returns the length of the stored prefix of the log.
+    /// Returns the number of records at the start of `log` that count as stored. With exactly-once
+    /// delivery, the count is rounded down to a transaction boundary.
     fn end(self, log: &[SourceRecord]) -> usize {
         let Self { begins, acknowledged, delivery } = self;
         let stored = begins + (log.len() - begins) * usize::from(acknowledged) / 100;
@@ -333,8 +335,9 @@ impl Run {
         }
     }
 
-    /// Runs the engine's loop while the simulated database works, and in the last run until the
-    /// engine is idle. Returns the number of open transactions in the journal.
+    /// Runs the engine's loop while the simulated database executes its workload. The last engine
+    /// run continues until the engine is idle. Returns the number of open transactions in the
+    /// journal.
     fn turn(
         &self,
         mut engine: Engine<LimitedCollector>,

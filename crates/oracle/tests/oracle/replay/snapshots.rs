@@ -167,7 +167,8 @@ fn a_table_that_is_renamed_before_it_is_read_is_read_under_its_new_name() {
     assert!(blocks.iter().any(|block| block.contains("SHOP.LATER")), "{:?}", blocks.last());
 }
 
-/// Returns the new tables whose snapshot began, with `rewrite` applied to the redo rows.
+/// Runs a history that creates tables, and returns the names of the new tables for which a snapshot
+/// began. `rewrite` alters each redo row before the engine reads it.
 fn begun(rewrite: fn(&mut RedoRow)) -> Vec<Value> {
     let simulation = Simulation::at(sparing(1).with(Quirk::Ddl), 100);
     let session = Box::new(Watched::rewriting(simulation.session(), rewrite));

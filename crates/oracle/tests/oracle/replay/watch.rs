@@ -65,7 +65,8 @@ impl Watch {
         Ok(Self { engine, simulation: simulation.clone(), kept, _spill: spill })
     }
 
-    /// Like `follow`, but asserts that the engine does not fail.
+    /// Runs 1,500 database actions while the engine mines them, and asserts that the engine does
+    /// not fail.
     pub(crate) fn run(&mut self) -> &mut Self {
         assert_eq!(self.follow(), Ok(()));
         self

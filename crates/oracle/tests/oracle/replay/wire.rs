@@ -19,15 +19,15 @@ const FAULTS: [Fault; 4] = [Fault::Cut, Fault::CutInside, Fault::Corrupt, Fault:
 
 const PROFILES: [Profile; 2] = [Profile::V19, Profile::V23];
 
-/// Lower bound on the number of server responses while the engine is idle at the end of a run:
-/// three per iteration of its loop, for most of the idle iterations.
+/// The minimum number of server responses while the engine is idle at the end of a run. Most idle
+/// iterations of the engine's loop cause three responses.
 const IDLE_ANSWERS: u64 = 3 * 28;
 
 /// The protocol server's settings for one case.
 #[derive(Clone, Debug)]
 pub(crate) struct Wire {
     profile: Profile,
-    /// `cdc.snapshot.threads`.
+    /// Number of sessions that read each snapshot chunk (`cdc.snapshot.threads`).
     threads: u32,
     /// The faults, each with the number of the response that it affects.
     faults: Vec<(u64, Fault)>,
@@ -113,8 +113,10 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
     }
 }
 
-/// Injects a fault at each server response in turn. In `make test`, each response gets one of the
-/// faults. With more cases, each gets all of them.
+/// Injects a fault at each server response in turn, and checks that no change is lost.
+///
+/// In `make test`, each response is tested with one kind of fault. Runs with more cases test each
+/// response with every kind.
 #[test]
 fn fault_at_any_response_loses_nothing() {
     let whole = Run::of(&short(Profile::V19, Vec::new()));
