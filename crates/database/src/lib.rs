@@ -20,6 +20,6 @@ mod url;
 
 pub use address::Address;
 pub use engine::{Engine, standard_literal};
-pub use session::{Cause, Error, ReadOnlySession};
+pub use session::{Cause, Error, ReadOnlySession, WritableSession};
 pub use text::{Fields, TextRows, texts};
 pub use url::DatabaseUrl;

@@ -1,4 +1,4 @@
-//! A read-only session on PostgreSQL or MySQL, with results as text.
+//! Sessions on PostgreSQL or MySQL, with results as text.
 
 use std::time::Duration;
 
@@ -19,10 +19,14 @@ const GRACE: Duration = Duration::from_secs(30);
 /// The SQL that precedes each PostgreSQL statement. The settings last for one statement, so they
 /// never reach other clients of a connection pooler. With `row_security` off, a policy causes an
 /// error instead of hiding rows.
-const POSTGRES_SETTINGS: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY; \
+const POSTGRES_SETTINGS: &str = "\
     SET LOCAL row_security = off; SET LOCAL jit = off; SET LOCAL max_parallel_workers_per_gather = 0; \
     SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
     SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex";
+
+/// The transaction modes of a session that only reads, and of one that writes.
+const READ_ONLY: &str = "TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY";
+const READ_WRITE: &str = "TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE";
 
 /// The reason for an [`Error`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +106,32 @@ pub struct ReadOnlySession {
     link: Link,
     role: &'static str,
     timeout: Duration,
+    mode: &'static str,
+}
+
+/// An open session that can write. Each call commits its statements.
+pub struct WritableSession(ReadOnlySession);
+
+impl WritableSession {
+    /// Logs in. `role` names the database in errors, and `timeout` limits each statement.
+    ///
+    /// # Errors
+    /// If the server is unreachable, the login is rejected, or the database does not exist.
+    pub async fn connect(
+        address: &Address,
+        role: &'static str,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        ReadOnlySession::open(address, role, timeout, READ_WRITE).await.map(Self)
+    }
+
+    /// Runs a statement, or in PostgreSQL several as one transaction, and returns the rows.
+    ///
+    /// # Errors
+    /// If a statement fails or the connection breaks.
+    pub async fn rows(&mut self, sql: &str) -> Result<TextRows, Error> {
+        self.0.rows(sql).await
+    }
 }
 
 impl ReadOnlySession {
@@ -114,11 +144,20 @@ impl ReadOnlySession {
         role: &'static str,
         timeout: Duration,
     ) -> Result<Self, Error> {
+        Self::open(address, role, timeout, READ_ONLY).await
+    }
+
+    async fn open(
+        address: &Address,
+        role: &'static str,
+        timeout: Duration,
+        mode: &'static str,
+    ) -> Result<Self, Error> {
         let link = match address {
             Address::Postgres(login) => postgres(login).await,
-            Address::MySql(login, name) => mysql(login, name, timeout).await,
+            Address::MySql(login, name) => mysql(login, name, timeout, mode).await,
         };
-        Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout })
+        Ok(Self { link: link.map_err(|error| error.in_role(role))?, role, timeout, mode })
     }
 
     /// Returns the kind of database.
@@ -135,7 +174,9 @@ impl ReadOnlySession {
     /// If the statement fails or the connection breaks.
     pub async fn each(&mut self, sql: &str, take: &mut dyn FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
-            Link::Postgres(session) => postgres_rows(session, sql, self.timeout, take).await,
+            Link::Postgres(session) => {
+                postgres_rows(session, self.mode, sql, self.timeout, take).await
+            }
             Link::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
         };
         done.map_err(|error| error.in_role(self.role))
@@ -186,13 +227,14 @@ async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
 
 async fn postgres_rows(
     session: &postgres::Session,
+    mode: &str,
     sql: &str,
     timeout: Duration,
     take: &mut dyn FnMut(Fields),
 ) -> Result<(), Error> {
     // The statements of one message share a transaction, which ends with the message.
     let sql = format!(
-        "{POSTGRES_SETTINGS}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; \
+        "SET {mode}; {POSTGRES_SETTINGS}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT_SECONDS}s'; \
          SET LOCAL statement_timeout = {}; {sql}",
         timeout.as_millis()
     );
@@ -200,7 +242,12 @@ async fn postgres_rows(
     read.map_err(|_| silent(timeout + GRACE))?.map_err(|error| Error::of_postgres(&error))
 }
 
-async fn mysql(login: &mysql::Login, name: &str, timeout: Duration) -> Result<Link, Error> {
+async fn mysql(
+    login: &mysql::Login,
+    name: &str,
+    timeout: Duration,
+    mode: &str,
+) -> Result<Link, Error> {
     let mut link = login.connect().await.map_err(Error::of_connector)?;
     link.timeout = timeout + GRACE;
     let limit = match link.flavor {
@@ -211,7 +258,7 @@ async fn mysql(login: &mysql::Login, name: &str, timeout: Duration) -> Result<Li
         &format!(
             "SET character_set_results = utf8mb4, lock_wait_timeout = {LOCK_TIMEOUT_SECONDS}, {limit}"
         ),
-        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
+        &format!("SET SESSION {mode}"),
         &format!("USE {}", Engine::MySql.quoted(name)),
     ] {
         link.query(sql).await.map_err(Error::of_mysql)?;

@@ -17,6 +17,16 @@ const MYSQL_TABLES: &str = "\
     AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
     ORDER BY 1, 2";
 
+/// Estimates row counts. A table that was never analyzed is assumed to have 50 rows in a page.
+const POSTGRES_SIZES: &str = "\
+    SELECT nspname, relname, COALESCE(NULLIF(GREATEST(reltuples::int8, pg_stat_get_live_tuples(c.oid)), 0),
+                                      pg_relation_size(c.oid) / 8192 * 50)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND nspname !~ '^pg_'";
+
+const MYSQL_SIZES: &str = "\
+    SELECT table_schema, table_name, table_rows FROM information_schema.tables
+    WHERE table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
+
 const POSTGRES_COLUMNS: &str = "\
     SELECT nspname, relname, attname
     FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
@@ -50,7 +60,7 @@ pub(crate) struct Table {
     pub(crate) keys: Vec<Vec<String>>,
 }
 
-fn text(row: &[String], at: usize) -> &str {
+pub(crate) fn text(row: &[String], at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
 }
 
@@ -80,6 +90,20 @@ impl Database {
             Listed { name: name(&rows[0], 0), is_partitioned, ancestors: ancestors.collect() }
         });
         Ok(tables.collect())
+    }
+
+    /// Returns the approximate row counts of the tables for which the server has statistics.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn row_estimates(&mut self) -> Result<Vec<(TableName, u64)>, Error> {
+        let sql = if self.engine == Engine::Postgres { POSTGRES_SIZES } else { MYSQL_SIZES };
+        let parse = |row: &Vec<String>| {
+            let name =
+                TableName { schema: text(row, 0).to_owned(), table: text(row, 1).to_owned() };
+            Some((name, text(row, 2).parse().ok()?))
+        };
+        Ok(self.rows(sql).await?.iter().filter_map(parse).collect())
     }
 
     /// Returns true if a table has the column `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.

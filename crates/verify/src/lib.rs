@@ -21,12 +21,14 @@
 //! `database`, `catalog`, `partitions` and `read` talk to the servers, and `scan` drives the comparison. The others
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
+//! `objects` compares what the rows do not show, such as indexes and sequences.
 
 mod catalog;
 mod column;
 mod database;
 mod form;
 mod names;
+mod objects;
 mod pair;
 mod partitions;
 mod read;
@@ -38,6 +40,10 @@ pub use catalog::Listed;
 pub use database::Database;
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
+pub use objects::{
+    CounterGap, ForeignKey, LargeObject, LargeObjectPage, Note, NoteKind, Scope, counter_gaps,
+    notes,
+};
 pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{Options, compare};
 

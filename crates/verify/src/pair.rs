@@ -37,12 +37,15 @@ pub(crate) struct Pair {
     pub(crate) missing_columns: Vec<String>,
     /// The source's columns that are left out on purpose.
     pub(crate) ignored_columns: Vec<String>,
+    /// The ignored columns that are generated in the source, and that the target lacks.
+    pub(crate) missing_generated_columns: Vec<String>,
 }
 
 impl Pair {
     pub(crate) fn new(source: &Table, target: &Table, is_ignored: impl Fn(&str) -> bool) -> Self {
         let (mut columns, mut missing_columns, mut ignored_columns) =
             ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
+        let mut missing_generated_columns = Vec::new();
         for column in &source.columns {
             // MySQL ignores the case of column names.
             let is_alike = |it: &&Column| {
@@ -51,7 +54,10 @@ impl Pair {
             let copy = target.columns.iter().find(|it| it.name == column.name);
             match copy.or_else(|| target.columns.iter().find(is_alike)) {
                 _ if is_ignored(&column.name) => ignored_columns.push(column.name.clone()),
-                None if column.is_generated => ignored_columns.push(column.name.clone()),
+                None if column.is_generated => {
+                    ignored_columns.push(column.name.clone());
+                    missing_generated_columns.push(column.name.clone());
+                }
                 None => missing_columns.push(column.name.clone()),
                 Some(copy) => {
                     let form = Form::of(column.kind, copy.kind);
@@ -81,7 +87,7 @@ impl Pair {
         let marker = deleted(target).filter(|_| deleted(source).is_none());
         let [own, copies] = columns;
         let sides = [side(source, own, None), side(target, copies, marker)];
-        Self { sides, missing_columns, ignored_columns }
+        Self { sides, missing_columns, ignored_columns, missing_generated_columns }
     }
 }
 

@@ -50,6 +50,8 @@ pub struct TableReport {
     pub missing_columns: Vec<String>,
     /// The source's columns that were left out: on request, or generated ones that the target lacks.
     pub ignored_columns: Vec<String>,
+    /// The source's generated columns that the target lacks.
+    pub missing_generated_columns: Vec<String>,
     /// The number of source rows that were compared.
     pub rows: u64,
     /// The number of keys that were fetched from the source and the target because a checksum
@@ -73,6 +75,7 @@ impl TableReport {
             is_missing: false,
             missing_columns: Vec::new(),
             ignored_columns: Vec::new(),
+            missing_generated_columns: Vec::new(),
             rows: 0,
             fetched: 0,
             counts: [0; 4],

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};
-use highwater_database::{Address, DatabaseUrl, mysql, postgres};
+use highwater_database::{Address, DatabaseUrl, WritableSession, mysql, postgres};
 use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
 use serde_json::Value;
 
@@ -109,6 +109,18 @@ impl Endpoint {
             given.map(|(name, value)| format!("{name}={}", segment(value))).collect();
         let mark = if query.is_empty() { "" } else { "?" };
         format!("{scheme}://{user}{host}:{port}/{}{mark}{}", segment(database), query.join("&"))
+    }
+
+    pub(super) const fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Opens a session that can write. It never asks for a password, so call [`Self::connect`] first.
+    pub(super) async fn connect_writable(
+        &self,
+        timeout: Duration,
+    ) -> Result<WritableSession, Error> {
+        WritableSession::connect(&self.address, self.role, timeout).await
     }
 
     /// Opens a read-only session. On a terminal, it asks for a password if the login needs one.

@@ -7,12 +7,14 @@ mod backup;
 mod capture;
 mod completions;
 mod connector;
+mod cutover;
 mod doctor;
 mod endpoint;
 mod explain;
 mod offset_moves;
 mod offsets;
 mod oracle;
+mod pipeline;
 mod replicate;
 mod servicenow;
 mod servicenow_snapshot;
@@ -35,6 +37,7 @@ pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
         Command::Capture(arguments) => capture::run(cli, arguments, plugins).await,
         Command::Replicate(arguments) => replicate::run(cli, arguments, plugins).await,
         Command::Verify(arguments) => verify::run(cli, arguments).await,
+        Command::Cutover(arguments) => cutover::run(cli, arguments, plugins).await,
         Command::Server(flags) => server::run(flags, plugins).await,
         Command::Status { watch } => status::run(cli, *watch).await,
         Command::Connector { command } => {

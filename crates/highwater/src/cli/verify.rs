@@ -1,8 +1,9 @@
 //! `highwater verify`: compares the tables of two databases, and prints the keys that differ.
 
+use axum::http::Method;
 use highwater_connector::UrlForm;
 use highwater_verify::{
-    Cause, Database, Difference, DifferenceKind, Engine, Listed, Options, TableReport,
+    Cause, Database, Difference, DifferenceKind, Engine, Listed, Note, Options, Scope, TableReport,
 };
 use serde_json::{Map, Value, json};
 
@@ -14,8 +15,9 @@ use super::capture::plan::{table_lists, url_form};
 use super::connector::outcome::failure;
 use super::connector::status::{RESTARTING, telling};
 use super::endpoint::{Endpoint, selected};
+use super::pipeline::{Connector, Pipeline};
 use super::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
-use super::replicate::{checks, path};
+use super::replicate::{checks, path, table_format};
 use crate::error::{CliError, Exit, OUTPUT_CLOSED};
 use crate::output::{self, Output, plain, shell_word};
 use crate::record_text::printable;
@@ -28,13 +30,14 @@ const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
 const MAX_VALUE_WIDTH: usize = 100;
 
 pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), CliError> {
-    let options = Options {
+    let mut options = Options {
         chunk_rows: arguments.chunk_rows.into(),
         recheck: arguments.recheck,
         statement_timeout: arguments.statement_timeout,
         max_keys: arguments.max_keys as usize,
         table_format: arguments.table_format.clone(),
         ignored_columns: arguments.ignore_columns.clone(),
+        ..Options::default()
     };
     let is_known = |rest: &str| {
         ["db}", "schema}", "table}"].iter().any(|it| rest.starts_with(&format!("source.{it}")))
@@ -45,10 +48,12 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         )
         .remedy("replace any other placeholder with its value"));
     }
-    let [mut source, mut target] = Endpoint::both(&arguments.urls)?;
+    let [source, target] = Endpoint::both(&arguments.urls)?;
     if let Some(connector) = &arguments.connector {
         wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
     }
+    let mut endpoints = [source, target];
+    let [source, target] = &mut endpoints;
     let mut source = source.connect(options.statement_timeout).await?;
     let mut target = target.connect(options.statement_timeout).await?;
     let form = url_form(&arguments.urls.source, plugins)?;
@@ -61,6 +66,14 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
                 .remedy("correct --ignore-columns"));
         }
     }
+    let (all, sinks) = (source.tables().await?, sinks_of(&mut target).await);
+    let pipeline = match find_pipeline(cli, arguments, &endpoints, &sinks).await {
+        Some((api, pipeline)) => match pipeline.configure(&api, &all, &mut options).await {
+            Err(error) if arguments.connector.is_some() => return Err(error),
+            configured => configured.ok().map(|()| pipeline),
+        },
+        None => None,
+    };
     let names = target.target_names(&source, options.table_format.as_deref()).await?;
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
@@ -68,22 +81,140 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         let what = format!("both URLs lead to the same table {}", safe(&table.name));
         return Err(CliError::usage(what).remedy("correct the target URL, or add --table-format"));
     }
-    let mut progress = output::Progress::new();
-    let mut say = |text: &str| progress.say(&output::cut(safe(text), 70));
-    let reports = highwater_verify::compare([source, target], &tables, &options, &mut say).await?;
-    progress.end();
+    drop((source, target));
+    let scope = Scope { tables: &tables, names: &names, is_whole: arguments.tables.is_empty() };
+    let verdict = Verdict::of(endpoints.each_mut(), scope, &options).await?;
     let printed = match cli.output {
-        Output::Text => output::line(&text(&reports)),
-        Output::Json => output::json(&json!({
-            "equal": outcome(&reports).is_ok(),
-            "tables": reports.iter().map(table_json).collect::<Value>(),
-        })),
+        Output::Text => output::line(&verdict.text(true)),
+        Output::Json => output::json(&verdict.json()),
     };
     // A reader that has gone away must not turn a difference into exit code 0.
     match printed.map_err(CliError::from) {
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
-        _ => outcome(&reports),
+        _ => verdict.outcome(pipeline.as_ref(), &all, arguments.strict),
     }
+}
+
+/// The result of comparing two databases.
+pub(super) struct Verdict {
+    pub(super) reports: Vec<TableReport>,
+    pub(super) notes: Vec<Note>,
+}
+
+impl Verdict {
+    /// Compares the rows of the source and the target, and then their other objects.
+    pub(super) async fn of(
+        [source, target]: [&mut Endpoint; 2],
+        scope: Scope<'_>,
+        options: &Options,
+    ) -> Result<Self, CliError> {
+        let timeout = options.statement_timeout;
+        let mut progress = output::Progress::new();
+        let mut say = |text: &str| progress.say(&output::cut(safe(text), 70));
+        let databases = [source.connect(timeout).await?, target.connect(timeout).await?];
+        let reports = highwater_verify::compare(databases, scope.tables, options, &mut say).await?;
+        say("comparing indexes, sequences and large objects");
+        let (mut source, mut target) =
+            (source.connect(timeout).await?, target.connect(timeout).await?);
+        let notes = highwater_verify::notes(&mut source, &mut target, scope, &reports).await?;
+        Ok(Self { reports, notes })
+    }
+
+    fn is_equal(&self) -> bool {
+        !self.reports.is_empty() && self.reports.iter().all(TableReport::is_equal)
+    }
+
+    /// Fails unless all rows are equal. With `is_strict`, also fails if there is a note. `tables` are
+    /// the source's tables, and `pipeline` is the pipeline that copies them, if it is known.
+    pub(super) fn outcome(
+        &self,
+        pipeline: Option<&Pipeline>,
+        tables: &[Listed],
+        is_strict: bool,
+    ) -> Result<(), CliError> {
+        let different: Vec<_> =
+            self.reports.iter().filter(|report| report.is_different()).collect();
+        if !different.is_empty() {
+            let what = format!("{} of {} tables differ", different.len(), self.reports.len());
+            let advice = match pipeline {
+                Some(pipeline) => safe(pipeline.advice(tables, &different)),
+                None => general_advice(&different),
+            };
+            return Err(CliError::unchanged(Exit::Failed, "VERIFY_DIFFERENT", what).remedy(advice));
+        }
+        completeness(&self.reports)?;
+        if is_strict && !self.notes.is_empty() {
+            let what =
+                format!("the rows are equal, but --strict rejects {} notes", self.notes.len());
+            return Err(CliError::unchanged(Exit::Failed, "VERIFY_NOTES", what).remedy(
+                "create what the target lacks; highwater cutover sets the sequences and copies the large objects",
+            ));
+        }
+        Ok(())
+    }
+
+    fn json(&self) -> Value {
+        let note = |note: &Note| json!({ "kind": note.kind.name(), "what": note.what });
+        json!({
+            "equal": self.is_equal(),
+            "tables": self.reports.iter().map(table_json).collect::<Value>(),
+            "notes": self.notes.iter().map(note).collect::<Value>(),
+        })
+    }
+
+    /// Formats the report, with or without the notes.
+    pub(super) fn text(&self, has_notes: bool) -> String {
+        let rows: Vec<_> = self.reports.iter().map(table_row).collect();
+        let mut sections =
+            vec![output::columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)];
+        sections.extend(self.reports.iter().filter_map(details));
+        if has_notes && !self.notes.is_empty() {
+            let notes: Vec<_> =
+                self.notes.iter().map(|note| (note.kind.name(), safe(&note.what))).collect();
+            let lines = output::facts(&notes).replace('\n', "\n  ");
+            sections.push(format!("Notes on what the rows do not show\n  {lines}"));
+        }
+        sections.extend(self.is_equal().then(|| "All tables are equal.".to_owned()));
+        sections.join("\n\n")
+    }
+}
+
+/// Returns the names of the SQL sinks that have a checkpoint in a database.
+pub(super) async fn sinks_of(target: &mut Database) -> Vec<String> {
+    // A failed query would appear in PostgreSQL's log.
+    let exists = "SELECT to_regclass('highwater_offsets')";
+    if target.engine == Engine::Postgres
+        && target.value(exists).await.unwrap_or_default().is_empty()
+    {
+        return Vec::new();
+    }
+    let rows = target.rows("SELECT DISTINCT connector FROM highwater_offsets").await;
+    rows.unwrap_or_default().into_iter().flatten().collect()
+}
+
+/// Asks the server for the pipeline that writes the target. `sinks` have a checkpoint there; if there
+/// is none, no server is contacted.
+async fn find_pipeline(
+    cli: &Cli,
+    arguments: &VerifyArguments,
+    [source, target]: &[Endpoint; 2],
+    sinks: &[String],
+) -> Option<(Api, Pipeline)> {
+    sinks.first()?;
+    let api = Api::of(cli).ok()?;
+    let connectors = api.send(Method::GET, "/connectors?expand=info", None).await.ok()?;
+    let mut pipelines = Pipeline::between(&Connector::all(&connectors), source, target);
+    pipelines.retain(|Pipeline { source, sink, .. }| {
+        sinks.contains(&sink.name)
+            && arguments.connector.as_ref().is_none_or(|name| *name == source.name)
+            && (arguments.table_format.is_none()
+                || arguments.table_format == table_format(&sink.config))
+    });
+    if pipelines.len() > 1 {
+        pipelines.retain(|pipeline| pipeline.has_same_hosts);
+    }
+    let [pipeline] = pipelines.try_into().ok()?;
+    Some((api, pipeline))
 }
 
 /// Waits until a source connector, and its sinks into `target`, have delivered everything that is
@@ -144,8 +275,8 @@ fn sinks_into<'a>(
         .collect()
 }
 
-/// Returns an error once a sink has failed, or is paused or stopped.
-async fn halted(api: &Api, sink: &str) -> CliError {
+/// Returns an error once a connector has failed, or is paused or stopped.
+pub(super) async fn halted(api: &Api, sink: &str) -> CliError {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let status = match through_outage(async || api.get(&path(sink, "/status")).await).await {
@@ -192,24 +323,44 @@ fn safe(text: impl std::fmt::Display) -> String {
     printable(text.to_string().as_bytes())
 }
 
-fn outcome(reports: &[TableReport]) -> Result<(), CliError> {
-    let count = |is: fn(&TableReport) -> bool| reports.iter().filter(|it| is(it)).count();
-    let (all, different) = (reports.len(), count(TableReport::is_different));
-    let unknown = all - different - count(TableReport::is_equal);
-    let is_denied = count(|it| it.error.as_ref().is_some_and(|it| it.cause == Cause::Denied)) > 0;
-    let error = match (all, different, unknown) {
-        (0, ..) => CliError::unchanged(Exit::NotFound, INCOMPLETE, "the source has no tables to compare")
-            .remedy("check the source URL and the user's privileges"),
-        (_, 0, 0) => return Ok(()),
-        (_, 0, _) => {
-            let what = format!("{unknown} of {all} tables could not be compared completely");
-            CliError::unchanged(if is_denied { Exit::Denied } else { Exit::Failed }, INCOMPLETE, what)
-                .remedy("fix the errors above, or add a longer --recheck for unsettled rows; then run this command again")
-        }
-        _ => CliError::unchanged(Exit::Failed, "VERIFY_DIFFERENT", format!("{different} of {all} tables differ"))
-            .remedy("check with highwater status that the pipeline runs without lag; to copy a table again, run highwater snapshot CONNECTOR TABLE"),
+/// Returns what to do about tables that differ, if their pipeline is unknown.
+fn general_advice(different: &[&TableReport]) -> String {
+    let has_column = |report: &&TableReport| {
+        !report.missing_columns.is_empty() || report.counts[DifferenceKind::Different as usize] > 0
     };
-    Err(error)
+    let has_rows = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
+    let sentences = [
+        different.iter().any(has_column).then_some(
+            "if the pipeline excludes, masks or converts columns, pass its server with --url, or add \
+             --ignore-columns or --sink-set",
+        ),
+        Some("check with highwater status that the pipeline runs without lag"),
+        different
+            .iter()
+            .any(has_rows)
+            .then_some("to repair other differences, run highwater snapshot CONNECTOR TABLE"),
+    ];
+    sentences.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+/// Fails if there is no table, or if a table is not known to be equal.
+fn completeness(reports: &[TableReport]) -> Result<(), CliError> {
+    if reports.is_empty() {
+        let what = "the source has no tables to compare";
+        return Err(CliError::unchanged(Exit::NotFound, INCOMPLETE, what)
+            .remedy("check the source URL and the user's privileges"));
+    }
+    let unknown = reports.iter().filter(|report| !report.is_equal()).count();
+    if unknown == 0 {
+        return Ok(());
+    }
+    let mut errors = reports.iter().flat_map(|report| &report.error);
+    let exit =
+        if errors.any(|error| error.cause == Cause::Denied) { Exit::Denied } else { Exit::Failed };
+    let what = format!("{unknown} of {} tables could not be compared completely", reports.len());
+    Err(CliError::unchanged(exit, INCOMPLETE, what).remedy(
+        "fix the errors above, or add a longer --recheck for unsettled rows; then run this command again",
+    ))
 }
 
 fn result(report: &TableReport) -> &'static str {
@@ -244,22 +395,13 @@ fn table_json(report: &TableReport) -> Value {
     table
 }
 
-fn text(reports: &[TableReport]) -> String {
-    let row = |report: &TableReport| {
-        let counts =
-            DifferenceKind::ALL.into_iter().zip(report.counts).filter(|(_, count)| *count > 0);
-        let counts: Vec<_> = counts
-            .map(|(it, count)| format!("{} {}", grouped(&count.to_string()), it.name()))
-            .collect();
-        let rows =
-            if report.is_missing { "-".to_owned() } else { grouped(&report.rows.to_string()) };
-        vec![safe(&report.source), rows, result(report).to_owned(), counts.join(", ")]
-    };
-    let rows: Vec<_> = reports.iter().map(row).collect();
-    let mut sections = vec![output::columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)];
-    sections.extend(reports.iter().filter_map(details));
-    sections.extend(outcome(reports).ok().map(|()| "All tables are equal.".to_owned()));
-    sections.join("\n\n")
+fn table_row(report: &TableReport) -> Vec<String> {
+    let counts = DifferenceKind::ALL.into_iter().zip(report.counts).filter(|(_, count)| *count > 0);
+    let counts: Vec<_> = counts
+        .map(|(kind, count)| format!("{} {}", grouped(&count.to_string()), kind.name()))
+        .collect();
+    let rows = if report.is_missing { "-".to_owned() } else { grouped(&report.rows.to_string()) };
+    vec![safe(&report.source), rows, result(report).to_owned(), counts.join(", ")]
 }
 
 /// Formats the details of one table's comparison, such as missing columns and differing keys.

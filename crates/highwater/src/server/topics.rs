@@ -267,7 +267,14 @@ async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value
     }
     let entry = |table: &TableDescription| {
         let key: Vec<_> = table.key_columns().collect();
-        json!({ "table": table.table, "version": table.version, "columns": table.columns.len(), "key": key })
+        let hidden: Vec<_> = table.identity.hidden.iter().map(|column| &column.name).collect();
+        json!({
+            "table": table.table,
+            "version": table.version,
+            "columns": table.columns.len(),
+            "key": key,
+            "hidden_columns": hidden,
+        })
     };
     Ok(tables.values().map(entry).collect())
 }

@@ -56,6 +56,8 @@ pub struct Options {
     pub table_format: Option<String>,
     /// Columns to leave out, as `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
     pub ignored_columns: Vec<String>,
+    /// The names of the only columns to compare. Empty means all columns.
+    pub only_columns: Vec<String>,
 }
 
 impl Default for Options {
@@ -67,6 +69,7 @@ impl Default for Options {
             max_keys: 20,
             table_format: None,
             ignored_columns: Vec::new(),
+            only_columns: Vec::new(),
         }
     }
 }
@@ -143,8 +146,11 @@ impl Comparison<'_> {
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
         let name = &report.source;
-        let is_ignored =
-            |column: &str| self.options.ignored_columns.iter().any(|it| name.is_column(column, it));
+        let Options { ignored_columns, only_columns, .. } = self.options;
+        let is_ignored = |column: &str| {
+            ignored_columns.iter().any(|ignored| name.is_column(column, ignored))
+                || !only_columns.is_empty() && only_columns.iter().all(|only| only != column)
+        };
         loop {
             let own = source.describe(name).await?;
             let mut own =
@@ -171,6 +177,7 @@ impl Comparison<'_> {
         };
         self.reports[at].missing_columns.clone_from(&pair.missing_columns);
         self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
+        self.reports[at].missing_generated_columns.clone_from(&pair.missing_generated_columns);
         if let Some(sql) = pair.sides[1].null_key()
             && !self.databases[1].rows(&sql).await?.is_empty()
         {

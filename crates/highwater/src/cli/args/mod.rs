@@ -1,6 +1,7 @@
 //! The command line, as `--help` shows it. Uses nothing else in `cli`.
 
 pub(crate) mod capture;
+pub(crate) mod cutover;
 mod login;
 mod offsets;
 pub(crate) mod oracle;
@@ -18,6 +19,7 @@ use jiff::{Span, SpanRelativeTo};
 use crate::output::Output;
 use crate::settings::ServerFlags;
 use capture::CaptureArguments;
+use cutover::CutoverArguments;
 use login::LoginArguments;
 pub(crate) use offsets::OffsetsCommand;
 use oracle::OracleCommand;
@@ -76,6 +78,7 @@ const AFTER_HELP: &str = "\
 Start with:
   highwater capture postgres://user@host/shop       capture a database and print its changes
   highwater replicate SOURCE_URL TARGET_URL         keep another database current
+  highwater cutover SOURCE_URL TARGET_URL           move the applications to that database
 
 Or step by step:
   highwater server                                  run the server, on loopback
@@ -103,8 +106,13 @@ pub(crate) enum Command {
     /// Compare the tables of two databases while both are in use, and name the keys that differ.
     ///
     /// Only reads, and needs no server. Exit code 0 if all tables are equal, and 1 if one differs or could not
-    /// be compared completely.
+    /// be compared completely. Notes name what the rows do not show, such as missing indexes.
     Verify(VerifyArguments),
+    /// Make the target of highwater replicate ready for applications, and stop its sink.
+    ///
+    /// Stop the writes to the source first. Waits for the target, sets sequences, copies large objects, checks
+    /// foreign keys, refreshes statistics and verifies. Run it again after an interruption.
+    Cutover(CutoverArguments),
     /// Run the server: log, worker, streams.
     Server(ServerFlags),
     /// Show the whole server on one screen: connectors, streams and disk use.

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::capture::ForegroundArguments;
 
-const PASSWORDS: &str = "\
+pub(super) const PASSWORDS: &str = "\
 A password comes from the URL, from PGPASSWORD or MYSQL_PWD, or from a prompt. For the target,
 HIGHWATER_TARGET_PASSWORD overrides those variables. Other users of the machine can see a password in a URL.";
 
@@ -89,6 +89,13 @@ pub(crate) struct VerifyArguments {
     /// everything committed so far. Needs a running server.
     #[arg(long, value_name = "NAME")]
     pub(crate) connector: Option<String>,
+    /// Exit with code 1 if there is a note, such as a missing index or a sequence that is behind.
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// A conversion rule of the sink, such as convert.zero.dates=null. Repeatable. [default: the rules
+    /// of the pipeline, if the server at --url has it]
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) sink_set: Vec<String>,
     /// The most keys to print for each table.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=10_000))]
     pub(crate) max_keys: u32,
@@ -108,7 +115,7 @@ fn recheck(text: &str) -> Result<Duration, &'static str> {
     seconds.map(Duration::from_secs_f64).ok_or("use at most 1h")
 }
 
-fn statement_timeout(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn statement_timeout(text: &str) -> Result<Duration, &'static str> {
     let seconds = Some(super::seconds(text)?).filter(|it| (1.0..=86_400.0).contains(it));
     seconds.map(Duration::from_secs_f64).ok_or("use 1s to 24h")
 }

@@ -135,6 +135,6 @@ pub(super) async fn sink_offset(api: &Api, sink: &str) -> Result<Option<u64>, Cl
     Ok(number(&stored_offset(api, sink).await?["kafka_offset"]))
 }
 
-pub(super) fn number(value: &Value) -> Option<u64> {
+pub(crate) fn number(value: &Value) -> Option<u64> {
     plain(value).parse().ok()
 }

@@ -61,7 +61,7 @@ impl Expected {
 
 /// Checks that a pipeline's target database has all expected tables, and requests snapshots to
 /// refill missing ones.
-pub(super) struct Copies<'a> {
+pub(crate) struct Copies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
@@ -73,7 +73,7 @@ pub(super) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    pub(super) const fn new(
+    pub(crate) const fn new(
         target: &'a mut Endpoint,
         source_config: &'a Value,
         sink_config: &'a Value,

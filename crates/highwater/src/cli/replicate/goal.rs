@@ -15,19 +15,24 @@ use crate::record_text::printable;
 
 /// The wait of `--until-caught-up` for the target database. It waits for fixed log positions, so it
 /// ends even if the source database never stops changing.
-pub(super) struct Goal<'a> {
+pub(crate) struct Goal<'a> {
     source: &'a mut Endpoint,
     copies: Copies<'a>,
     has_barriers: bool,
 }
 
 impl<'a> Goal<'a> {
-    pub(super) const fn new(source: &'a mut Endpoint, copies: Copies<'a>) -> Self {
+    pub(crate) const fn new(source: &'a mut Endpoint, copies: Copies<'a>) -> Self {
         Self { source, copies, has_barriers: true }
     }
 
-    /// Waits until the target has everything that was committed before this call.
-    pub(super) async fn reach(&mut self, api: &Api, names: Connectors<'_>) -> Result<(), CliError> {
+    /// Waits until the target has everything that was committed before this call. Returns the
+    /// offset of the trail that the target has reached.
+    pub(crate) async fn reach(
+        &mut self,
+        api: &Api,
+        names: Connectors<'_>,
+    ) -> Result<u64, CliError> {
         loop {
             let end = self.trail_end(api, names).await?;
             catch_up::confirmed(api, names.sink, end).await?;
@@ -38,7 +43,8 @@ impl<'a> Goal<'a> {
                 }
             };
             if state == TargetState::Complete {
-                return through_outage(async || no_stale_table(api, names.source).await).await;
+                through_outage(async || no_stale_table(api, names.source).await).await?;
+                return Ok(end);
             }
         }
     }

@@ -8,9 +8,10 @@
 
 pub(super) mod catch_up;
 pub(super) mod checks;
-mod copies;
+pub(super) mod copies;
 mod evolution;
-mod goal;
+mod first_copy;
+pub(super) mod goal;
 mod log_position;
 mod progress;
 
@@ -25,6 +26,7 @@ use serde_json::{Map, Value, json};
 
 use self::copies::Copies;
 use self::evolution::Evolution;
+use self::first_copy::FirstCopy;
 use self::goal::Goal;
 use super::api::{Api, segment};
 use super::args::Cli;
@@ -33,6 +35,7 @@ use super::capture::plan::{PASSWORD, Plan, Request, TABLES, tables_of};
 use super::capture::{self, RETRY, existing};
 use super::connector::configs;
 use super::connector::outcome::failure;
+use super::cutover::marker::refuse_resumption;
 use super::doctor;
 use super::endpoint::Endpoint;
 use crate::error::{CliError, Exit};
@@ -89,9 +92,9 @@ struct Pipeline<'a> {
 
 /// The names of a pipeline's connectors.
 #[derive(Clone, Copy)]
-struct Connectors<'a> {
-    source: &'a str,
-    sink: &'a str,
+pub(super) struct Connectors<'a> {
+    pub(super) source: &'a str,
+    pub(super) sink: &'a str,
 }
 
 pub(super) fn path(connector: &str, rest: &str) -> String {
@@ -99,7 +102,7 @@ pub(super) fn path(connector: &str, rest: &str) -> String {
 }
 
 /// Returns the path of one of Highwater's own routes for a connector.
-fn own_path(connector: &str, rest: &str) -> String {
+pub(super) fn own_path(connector: &str, rest: &str) -> String {
     format!("/highwater/v1{}", path(connector, rest))
 }
 
@@ -114,7 +117,7 @@ async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
 }
 
 /// Returns a sink's `table.name.format`, with the trail's name in place of its placeholders.
-fn table_format(sink: &Value) -> Option<String> {
+pub(super) fn table_format(sink: &Value) -> Option<String> {
     let format =
         TABLE_FORMATS.iter().find_map(|key| sink[key].as_str().filter(|it| !it.is_empty()))?;
     let trail = sink["topics"].as_str()?;
@@ -194,10 +197,11 @@ impl Pipeline<'_> {
             Output::Text => output::line(&text)?,
             Output::Json => output::note(&text),
         }
+        let first_copy = FirstCopy::new(Some(self.source.address().clone()));
         let copies = Copies::new(&mut self.target, &source, &sink);
         let goal = self.arguments.until_caught_up.then_some(Goal::new(&mut self.source, copies));
         let names = Connectors { source: &self.plan.name, sink: &self.sink };
-        progress::show(api, format, names, self.arguments.detach, goal).await
+        progress::show(api, format, names, self.arguments.detach, goal, first_copy).await
     }
 
     /// Chooses the connector settings that make the target follow the source's schema migrations.
@@ -259,6 +263,11 @@ impl Pipeline<'_> {
         let connectors = api.get("/connectors?expand=info").await?;
         checks::no_cycle(&connectors, &self.source, &self.target)?;
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
+        if stored_sink.is_some()
+            && api.get(&path(&self.sink, "/status")).await?["connector"]["state"] == "STOPPED"
+        {
+            refuse_resumption(&mut target, &self.sink).await?;
+        }
         let mut source = self.connect_source().await?;
         let format = table_format(&sink);
         let is_same_format = |it: &Value| table_format(it) == format;

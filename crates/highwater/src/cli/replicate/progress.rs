@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::catch_up::{POLL_INTERVAL, through_outage};
+use super::first_copy::FirstCopy;
 use super::goal::Goal;
 use super::{Connectors, own_path, path};
 use crate::cli::api::Api;
@@ -27,6 +28,7 @@ pub(super) async fn show(
     names: Connectors<'_>,
     is_once: bool,
     goal: Option<Goal<'_>>,
+    mut first_copy: FirstCopy,
 ) -> Result<(), CliError> {
     if is_once {
         let state = state(api, names).await?;
@@ -37,7 +39,7 @@ pub(super) async fn show(
     }
     let reaching = async {
         match goal {
-            Some(mut goal) => goal.reach(api, names).await,
+            Some(mut goal) => goal.reach(api, names).await.map(drop),
             None => std::future::pending().await,
         }
     };
@@ -45,11 +47,14 @@ pub(super) async fn show(
     let (mut source_warnings, mut sink_warnings) = (HashSet::new(), HashSet::new());
     tokio::select! {
         reached = Box::pin(reaching) => reached,
-        failed = follow(api, format, names, &mut progress) => failed,
+        failed = follow(api, format, names, &mut progress, &mut first_copy) => failed,
         error = supervise(api, names.source, &mut source_warnings) => Err(error),
         error = supervise(api, names.sink, &mut sink_warnings) => Err(error),
     }?;
     progress.end();
+    if format == Output::Text {
+        first_copy.conclude().iter().try_for_each(|line| output::line(line))?;
+    }
     // The barrier's own check may have found a problem, such as a table that cannot be published.
     print_new_warnings(api, names.source, &source_warnings).await;
     print_new_warnings(api, names.sink, &sink_warnings).await;
@@ -70,21 +75,30 @@ async fn follow(
     format: Output,
     names: Connectors<'_>,
     progress: &mut output::Progress,
+    first_copy: &mut FirstCopy,
 ) -> Result<(), CliError> {
     let is_live = format == Output::Text
         && std::io::stdout().is_terminal()
         && std::io::stderr().is_terminal();
     let (mut last_line, mut printed) = (String::new(), Instant::now());
+    let mut had_estimate = false;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let state = through_outage(async || state(api, names).await).await?;
+        let mut state = through_outage(async || state(api, names).await).await?;
+        let finished = first_copy.update(api, names.source, &mut state).await;
+        if format == Output::Text && !finished.is_empty() {
+            progress.end();
+            output::line(&finished.join("\n"))?;
+        }
         let line = match format {
             Output::Json => state.to_string(),
             Output::Text => sentence(&state),
         };
+        let is_first_estimate = !had_estimate && !state["seconds_left"].is_null();
+        had_estimate |= is_first_estimate;
         if is_live {
             progress.say(&output::cut(line, 70));
-        } else if line != last_line && printed.elapsed() >= LINE_INTERVAL {
+        } else if is_first_estimate || line != last_line && printed.elapsed() >= LINE_INTERVAL {
             output::line(&line)?;
             (last_line, printed) = (line, Instant::now());
         }
@@ -106,6 +120,9 @@ async fn state(api: &Api, Connectors { source, sink }: Connectors<'_>) -> Result
         "sink": sink,
         "snapshot_table": read["snapshot_table"],
         "snapshot_rows": read["snapshot_rows"],
+        "snapshot_rows_estimate": read["snapshot_rows_estimate"],
+        "snapshot_tables_left": null,
+        "seconds_left": null,
         "rows_written": written["rows_written"],
         "lag_records": writing["lag_records"],
         "lag_seconds": lags.into_iter().flatten().reduce(f64::max),
@@ -117,13 +134,19 @@ fn sentence(state: &Value) -> String {
     let count = |key: &str| state[key].as_str().map(grouped);
     let snapshot = state["snapshot_table"].as_str().map(|table| {
         let rows = count("snapshot_rows").unwrap_or_else(|| "0".to_owned());
-        format!("snapshot of {}: {rows} rows read", printable(table.as_bytes()))
+        let total = count("snapshot_rows_estimate").map(|total| format!(" of about {total}"));
+        let table = printable(table.as_bytes());
+        format!("snapshot of {table}: {rows}{} rows read", total.unwrap_or_default())
     });
+    let left = state["seconds_left"].as_f64().map(|seconds| units::duration(seconds.max(1.0)));
+    let others = state["snapshot_tables_left"].as_u64().filter(|tables| *tables > 1);
     let seconds = state["lag_seconds"].as_f64().filter(|it| *it >= 1.0).map(units::duration);
     let lag = count("lag_records").map(|records| format!("{records} records"));
     let lag: Vec<_> = lag.into_iter().chain(seconds).collect();
     let parts = [
+        left.map(|left| format!("about {left} left")),
         snapshot.or_else(|| Some("streaming".to_owned())),
+        others.map(|tables| format!("{} more tables", tables - 1)),
         count("rows_written").map(|rows| format!("{rows} rows written")),
         Some(format!("lag {}", if lag.is_empty() { "unknown".to_owned() } else { lag.join(", ") })),
     ];

@@ -1,5 +1,7 @@
 //! Chooses the brokers of a `topic` command: those of `--bootstrap`, or of the server at `--url`.
 
+use std::path::Path;
+
 use crate::cli::api::Api;
 use crate::cli::args::{Cli, TopicArguments};
 use crate::error::{CliError, Exit};
@@ -14,7 +16,11 @@ pub(super) async fn connect(cli: &Cli, arguments: &TopicArguments) -> Result<Clu
         let addresses = arguments.bootstrap.as_deref().unwrap_or(DEFAULT_BOOTSTRAP);
         return Ok(Cluster::new(&bootstrap("--bootstrap", addresses, config)?));
     }
-    let api = Api::of(cli)?;
+    of_server(&Api::of(cli)?, config).await
+}
+
+/// Returns the cluster in which a server keeps its topics. `config` is a file of client properties.
+pub(crate) async fn of_server(api: &Api, config: Option<&Path>) -> Result<Cluster, CliError> {
     let by_hand = "specify the brokers with --bootstrap HOST:PORT";
     let ask = async |path| {
         let answer = api.get(path).await;

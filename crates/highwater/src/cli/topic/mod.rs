@@ -1,6 +1,6 @@
 //! The `highwater topic` commands, which work on any Kafka cluster.
 
-mod brokers;
+pub(super) mod brokers;
 mod change;
 mod read;
 

@@ -1,0 +1,36 @@
+//! The arguments of `highwater cutover`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::capture::ForegroundArguments;
+use super::replicate::{DatabaseUrls, PASSWORDS, statement_timeout};
+
+const EXAMPLES: &str = "\
+Examples:
+  highwater cutover postgres://app@db1/shop postgres://app@db2/shop
+  highwater cutover postgres://app@db1/shop postgres://app@db2/shop --finish";
+
+/// `highwater cutover`
+#[derive(Debug, Args)]
+#[command(after_help = format!("{EXAMPLES}\n{PASSWORDS}"))]
+pub(crate) struct CutoverArguments {
+    #[command(flatten)]
+    pub(crate) urls: DatabaseUrls,
+    /// Name of the pipeline's source connector. [default: the only pipeline between the two URLs]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// After a cut-over, remove the connectors, the trail and the replication slot. Refused if the
+    /// source has changed since.
+    #[arg(long)]
+    pub(crate) finish: bool,
+    /// Refuse the cut-over if highwater verify has a note, such as a missing index.
+    #[arg(long, conflicts_with = "finish")]
+    pub(crate) strict: bool,
+    /// The limit on each statement, from 1s to 24h.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = statement_timeout)]
+    pub(crate) statement_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) foreground: ForegroundArguments,
+}

@@ -1,0 +1,158 @@
+//! Notices that the source is written during or after a cut-over, and builds the SQL that prevents it.
+
+use highwater_verify::Engine;
+use serde_json::Value;
+
+use super::marker::Marker;
+use super::{Cutover, STILL_REPLICATING, large_objects};
+use crate::cli::api::{Api, segment};
+use crate::cli::capture::{RETRY, url_flag};
+use crate::cli::endpoint::selected;
+use crate::cli::pipeline::Pipeline;
+use crate::cli::replicate::catch_up::{self, through_outage};
+use crate::error::{CliError, Exit};
+use crate::output::{items, plain, shell_word};
+use crate::record_text::printable;
+
+pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
+
+/// Formats SQL statements as indented lines.
+pub(super) fn indented(statements: &[String]) -> String {
+    let lines = statements.iter().map(|sql| format!("    {}", printable(sql.as_bytes())));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Waits for a barrier. Returns a phrase for the first record of the trail from `offset` on, or
+/// `None` if there is no record.
+async fn first_change(
+    api: &Api,
+    pipeline: &Pipeline,
+    offset: u64,
+) -> Result<Option<String>, CliError> {
+    let reached = catch_up::barrier(api, &pipeline.source.name).await?;
+    if let Some(stale) = reached.stale_tables.first() {
+        return Ok(Some(format!("table {}", plain(&stale["table"]))));
+    }
+    if reached.offset == offset {
+        return Ok(None);
+    }
+    let path = format!(
+        "/highwater/v1/topics/{}/records?from={offset}&limit=1",
+        segment(&pipeline.trail())
+    );
+    let unknown = || "a captured table".to_owned();
+    let page = match through_outage(async || api.get(&path).await).await {
+        Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
+        page => page?,
+    };
+    let Some(record) = items(&page["records"]).first() else {
+        // The offsets belong to transaction markers, unless retention has deleted records.
+        let is_complete =
+            catch_up::number(&page["from"]) == Some(offset) && page["stopped"] == "end";
+        return Ok((!is_complete).then(unknown));
+    };
+    let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+    Ok(Some(
+        value["source"]["table"].as_str().map_or_else(unknown, |table| format!("table {table}")),
+    ))
+}
+
+impl Cutover<'_> {
+    /// Fails if the trail has a record from `offset` on.
+    pub(super) async fn refuse_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        offset: u64,
+    ) -> Result<(), CliError> {
+        match first_change(self.api, pipeline, offset).await? {
+            Some(subject) => Err(self.still_written(pipeline, &subject).await),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the error for a change of the source during the cut-over.
+    pub(super) async fn still_written(&mut self, pipeline: &Pipeline, subject: &str) -> CliError {
+        let statements = match self.read_only_sql(pipeline).await {
+            Ok(statements) => indented(&statements),
+            Err(error) => return error,
+        };
+        let what = format!("{subject} changed in the source during the cut-over");
+        CliError::new(Exit::Refused, CHANGED, printable(what.as_bytes())).kept(STILL_REPLICATING).remedy(format!(
+            "stop the applications, or run this SQL in the source as an administrator; then {RETRY}\n{statements}"
+        ))
+    }
+
+    /// Fails if the source has changed since the cut-over stopped the sink.
+    pub(super) async fn refuse_later_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+    ) -> Result<(), CliError> {
+        let mut subject = first_change(self.api, pipeline, marker.offset).await?;
+        if let (None, Some(copied)) = (&subject, &marker.large_objects) {
+            let current = large_objects::fingerprint(&mut self.connect_source().await?).await?;
+            subject = (current != *copied).then(|| "a large object".to_owned());
+        }
+        let Some(subject) = subject else { return Ok(()) };
+        let what = format!(
+            "{subject} has changed in the source since the cut-over, and the target lacks that change"
+        );
+        let [source, sink, trail] =
+            [&marker.connector, &marker.sink, &marker.trail].map(|name| shell_word(name));
+        let at = url_flag(self.api);
+        let remedy = format!(
+            "find the application that still uses the source, and run one of these lines\n    \
+             highwater topic read {trail} --offset {}{at}  # lists the changes\n    \
+             highwater connector resume {sink}{at} && {}  # applies them, over any newer rows of the target\n    \
+             highwater connector delete {sink}{at} && highwater connector delete {source} --drop-slot{at}  # discards them",
+            marker.offset,
+            self.command(pipeline),
+        );
+        Err(CliError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
+            .kept("the pipeline, whose sink stays stopped")
+            .remedy(remedy))
+    }
+
+    /// Returns the statements that keep applications from writing to the source, and that leave the
+    /// target writable.
+    pub(super) async fn read_only_sql(
+        &mut self,
+        pipeline: &Pipeline,
+    ) -> Result<Vec<String>, CliError> {
+        let mut source = self.connect_source().await?;
+        let (engine, name) = (source.engine, source.name.clone());
+        if engine == Engine::Postgres {
+            return Ok(vec![
+                format!(
+                    "ALTER DATABASE {} SET default_transaction_read_only = on;",
+                    engine.quoted(&name)
+                ),
+                format!(
+                    "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = {} \
+                     AND backend_type = 'client backend' AND pid <> pg_backend_pid();",
+                    engine.literal(&name)
+                ),
+            ]);
+        }
+        let is_mariadb = source.value("SELECT VERSION()").await?.contains("MariaDB");
+        let is_shared = source.server == self.connect_target().await?.server;
+        Ok(vec![match (is_shared, is_mariadb) {
+            (false, false) => {
+                "SET GLOBAL super_read_only = ON; -- applies to the whole server".to_owned()
+            }
+            (false, true) => {
+                "SET GLOBAL read_only = ON; -- applies to the whole server, except administrators"
+                    .to_owned()
+            }
+            (true, false) => format!("ALTER DATABASE {} READ ONLY = 1;", engine.quoted(&name)),
+            (true, true) => {
+                let tables = selected(&pipeline.source.config, &source.tables().await?)?;
+                let tables: Vec<_> = tables.iter().map(|table| table.name.quoted(engine)).collect();
+                format!(
+                    "FLUSH TABLES {} WITH READ LOCK; -- lasts until the session ends",
+                    tables.join(", ")
+                )
+            }
+        }])
+    }
+}

@@ -1,0 +1,138 @@
+//! `highwater cutover --finish`: removes the pipeline of a completed cut-over.
+
+use axum::http::Method;
+use serde_json::{Value, json};
+
+use super::marker::{Marker, Phase};
+use super::{Cutover, refused};
+use crate::cli::capture::{RETRY, existing, url_flag};
+use crate::cli::pipeline::{Connector, Pipeline};
+use crate::cli::replicate::catch_up::through_outage;
+use crate::cli::replicate::path;
+use crate::cli::topic::brokers;
+use crate::error::CliError;
+use crate::output::{self, items, plain, shell_word};
+
+/// The endings that a source connector's topics have after the trail's name.
+const TOPIC_ENDINGS: [&str; 4] = ["", ".schema", ".state", ".signals"];
+
+impl Cutover<'_> {
+    pub(super) async fn finish(
+        &mut self,
+        connectors: &[Connector],
+        pipelines: &[Pipeline],
+        markers: Vec<Marker>,
+    ) -> Result<(), CliError> {
+        let mut marker = match self.choose(pipelines) {
+            Ok(pipeline) => self.begin_removal(connectors, pipeline, markers).await?,
+            // An earlier run may have deleted the sink.
+            Err(error) => {
+                let is_wanted = |marker: &Marker| {
+                    marker.phase >= Phase::Removing
+                        && marker.database == self.source.part("dbname")
+                        && self.arguments.name.as_ref().is_none_or(|name| *name == marker.connector)
+                        && connectors.iter().all(|connector| connector.name != marker.sink)
+                };
+                let wanted = markers.into_iter().filter(is_wanted);
+                wanted.min_by_key(|marker| marker.phase).ok_or(error)?
+            }
+        };
+        if marker.phase == Phase::Removing {
+            let kept = "the target; the pipeline may be partly removed";
+            self.remove(&marker).await.map_err(|error| error.kept(kept))?;
+            marker.phase = Phase::Removed;
+            marker.store(&self.target).await?;
+        }
+        let document = json!({
+            "finished": true,
+            "source": marker.connector,
+            "sink": marker.sink,
+            "warnings": self.warnings,
+        });
+        let text = "The pipeline is removed. Both databases keep their tables.";
+        Ok(output::result(self.format, &document, text)?)
+    }
+
+    /// Checks that a pipeline may be removed, and records that its removal has begun.
+    async fn begin_removal(
+        &mut self,
+        connectors: &[Connector],
+        pipeline: &Pipeline,
+        markers: Vec<Marker>,
+    ) -> Result<Marker, CliError> {
+        let (sink, is_stopped) = (&pipeline.sink.name, self.is_sink_stopped(pipeline).await?);
+        let is_done = |marker: &Marker| {
+            is_stopped
+                && marker.sink == *sink
+                && matches!(marker.phase, Phase::Done | Phase::Removing)
+        };
+        let Some(mut marker) = markers.into_iter().find(is_done) else {
+            let what = format!("pipeline {} has not been cut over", pipeline.source.name);
+            return Err(refused(&what, format!("first run {}", self.command(pipeline))));
+        };
+        self.refuse_other_readers(connectors, &marker).await?;
+        self.refuse_later_changes(pipeline, &marker).await?;
+        marker.phase = Phase::Removing;
+        marker.store(&self.target).await?;
+        Ok(marker)
+    }
+
+    async fn refuse_other_readers(
+        &self,
+        connectors: &[Connector],
+        Marker { sink, trail, .. }: &Marker,
+    ) -> Result<(), CliError> {
+        let reads = |connector: &&Connector| {
+            connector.name != *sink && connector.list("topics").any(|topic| topic == trail)
+        };
+        let mut readers: Vec<_> =
+            connectors.iter().filter(reads).map(|own| ("connector", own.name.clone())).collect();
+        let streams = self.api.get("/services/v2/stream").await?;
+        let reads = |stream: &&Value| {
+            ["trail", "topic"].iter().any(|key| stream["details"]["source"][key] == *trail)
+        };
+        let streams = items(&streams["response"]["items"]).iter().filter(reads);
+        readers.extend(streams.map(|stream| ("stream", plain(&stream["name"]))));
+        let Some((kind, name)) = readers.first() else { return Ok(()) };
+        let delete = |(kind, name): &(&str, String)| {
+            format!("highwater {kind} delete {}{}", shell_word(name), url_flag(self.api))
+        };
+        let commands: Vec<_> = readers.iter().map(delete).collect();
+        Err(refused(
+            &format!("{kind} {name} also reads the trail {trail}"),
+            format!("if it is not needed, run {}; then {RETRY}", commands.join(" && ")),
+        ))
+    }
+
+    /// Deletes whatever is left of the connectors, the slot and the topics.
+    async fn remove(&mut self, marker: &Marker) -> Result<(), CliError> {
+        let api = self.api;
+        for (name, query) in [(&marker.sink, ""), (&marker.connector, "?release=true")] {
+            let delete =
+                async || existing(api.call(Method::DELETE, &path(name, query), None).await);
+            let answer = through_outage(delete).await?.unwrap_or_default();
+            let released = answer["released"].as_str().map(|text| format!("; {text}"));
+            self.say("connector", &format!("{name} deleted{}", released.unwrap_or_default()))?;
+        }
+        let topics = TOPIC_ENDINGS.map(|ending| format!("{}{ending}", marker.trail));
+        let delete = async || {
+            let cluster = brokers::of_server(api, None).await?;
+            for topic in &topics {
+                cluster.admin.delete_topic(topic).await?;
+            }
+            Ok::<_, CliError>(())
+        };
+        // The brokers may need a login, or be reachable only from the server's machine.
+        match delete().await {
+            Ok(()) => self.say("topics", &format!("{} deleted", topics.join(", "))),
+            Err(error) => {
+                self.warn(&format!(
+                    "the topics {} were kept, because {}; delete them with highwater topic delete",
+                    topics.join(", "),
+                    error.what
+                ));
+                Ok(())
+            }
+        }
+    }
+}

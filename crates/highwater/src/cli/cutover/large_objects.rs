@@ -1,0 +1,94 @@
+//! Copies PostgreSQL's large objects under their own numbers.
+
+use highwater_database::WritableSession;
+use highwater_verify::{Database, LargeObject, LargeObjectPage};
+use ring::digest::{Context, SHA256};
+
+use super::refused;
+use crate::error::CliError;
+
+/// The number of bytes that one statement reads from a large object.
+const PART_BYTES: usize = 1 << 20;
+
+/// The length of SQL text at which the collected statements are sent to the target.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// The result of [`copy`].
+pub(super) struct Copied {
+    /// The number of objects that were written.
+    pub(super) written: u64,
+    /// The result that [`fingerprint`] had when the objects were compared.
+    pub(super) fingerprint: String,
+}
+
+/// A hash of the numbers and contents of large objects.
+struct Fingerprint(Context);
+
+impl Fingerprint {
+    fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    fn add(&mut self, objects: &[LargeObject]) {
+        for LargeObject { oid, digest, .. } in objects {
+            self.0.update(format!("{oid}:{digest},").as_bytes());
+        }
+    }
+
+    fn text(self) -> String {
+        self.0.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// Returns a hash of all large objects of a database.
+pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CliError> {
+    let (mut hash, mut page) = (Fingerprint::new(), source.large_objects(None).await?);
+    while let Some(last) = page.last() {
+        hash.add(&page);
+        page = source.large_objects(Some(last)).await?;
+    }
+    Ok(hash.text())
+}
+
+/// Copies the objects that the target lacks or has with other contents. A later call therefore
+/// repairs an object whose copy was interrupted.
+///
+/// Unless `may_replace` is true, an object with other contents is an error.
+pub(super) async fn copy(
+    source: &mut Database,
+    target: &mut Database,
+    writer: &mut WritableSession,
+    may_replace: bool,
+) -> Result<Copied, CliError> {
+    let (mut hash, mut written, mut previous) = (Fingerprint::new(), 0, None);
+    while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {
+        hash.add(&page.source);
+        let mut batch = String::new();
+        for LargeObject { oid, size, .. } in page.differing() {
+            if page.target.iter().any(|object| object.oid == *oid) {
+                if !may_replace {
+                    return Err(refused(
+                        &format!(
+                            "the target has another large object {oid}, which may belong to another pipeline"
+                        ),
+                        format!("if it is not needed, run SELECT lo_unlink({oid}) in the target"),
+                    ));
+                }
+                batch += &format!("SELECT lo_unlink('{oid}');");
+            }
+            batch += &format!("SELECT lo_create('{oid}');");
+            for start in (0..*size).step_by(PART_BYTES) {
+                let sql = format!("SELECT encode(lo_get('{oid}', {start}, {PART_BYTES}), 'hex')");
+                let digits = source.engine.literal(&source.value(&sql).await?);
+                batch += &format!("SELECT lo_put('{oid}', {start}, decode({digits}, 'hex'));");
+                if batch.len() >= BATCH_BYTES {
+                    writer.rows(&std::mem::take(&mut batch)).await?;
+                }
+            }
+            written += 1;
+        }
+        writer.rows(&batch).await?;
+        previous = Some(page);
+    }
+    Ok(Copied { written, fingerprint: hash.text() })
+}

@@ -1,0 +1,113 @@
+//! Records the progress of a cut-over in the target, as one row of the sink's `highwater_tables`.
+
+use std::time::Duration;
+
+use highwater_verify::{Cause, Database, Engine};
+use serde::{Deserialize, Serialize};
+
+use super::refused;
+use crate::cli::endpoint::Endpoint;
+use crate::error::CliError;
+use crate::output::shell_word;
+
+/// The row's `target_table`. The sink does not read a row of this name.
+const ROW: &str = "'!cutover'";
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The phases of a cut-over, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Phase {
+    /// The target is verified, and the sink is being stopped. A change of the source resumes it.
+    Verified,
+    /// The sink is stopped for good. The target may lack objects that the sink must not meet.
+    Stopped,
+    /// Applications may use the target.
+    Done,
+    /// `--finish` has found the source unchanged, and is removing the pipeline.
+    Removing,
+    Removed,
+}
+
+/// The stored state of one pipeline's cut-over.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Marker {
+    pub(super) phase: Phase,
+    pub(super) sink: String,
+    /// The name of the source connector.
+    pub(super) connector: String,
+    /// The name of the source database.
+    pub(super) database: String,
+    pub(super) trail: String,
+    /// The end of the trail when the target was verified. Later records are changes of the source.
+    pub(super) offset: u64,
+    /// A hash of the source's large objects, if they were copied.
+    pub(super) large_objects: Option<String>,
+}
+
+impl Marker {
+    /// Reads the markers of all pipelines into a database.
+    pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Self>, CliError> {
+        if target.engine == Engine::Postgres
+            && target.value("SELECT to_regclass('highwater_tables')").await?.is_empty()
+        {
+            return Ok(Vec::new());
+        }
+        let sql = format!("SELECT source_name FROM highwater_tables WHERE target_table = {ROW}");
+        let rows = match target.rows(&sql).await {
+            Err(error) if error.cause == Cause::NotFound => Vec::new(),
+            rows => rows?,
+        };
+        Ok(rows.iter().flatten().filter_map(|json| serde_json::from_str(json).ok()).collect())
+    }
+
+    pub(super) async fn store(&self, target: &Endpoint) -> Result<(), CliError> {
+        let engine = target.engine;
+        let json = engine.literal(&serde_json::to_string(self).unwrap_or_default());
+        let otherwise = match engine {
+            Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
+            Engine::MySql => "ON DUPLICATE KEY UPDATE",
+        };
+        let sql = format!(
+            "INSERT INTO highwater_tables (connector, target_table, source_name, source_table) \
+             VALUES ({}, {ROW}, {json}, '') {otherwise} source_name = {json}",
+            engine.literal(&self.sink)
+        );
+        target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
+        Ok(())
+    }
+
+    /// Removes the marker of a sink, if it has one.
+    pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CliError> {
+        let mut reader = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
+        if Self::read_all(&mut reader).await?.iter().any(|marker| marker.sink == sink) {
+            let sql = format!(
+                "DELETE FROM highwater_tables WHERE target_table = {ROW} AND connector = {}",
+                target.engine.literal(sink)
+            );
+            target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a cut-over has stopped the sink, because its target may be a live database.
+pub(crate) async fn refuse_resumption(target: &mut Database, sink: &str) -> Result<(), CliError> {
+    let is_final = |marker: &Marker| {
+        marker.sink == sink && matches!(marker.phase, Phase::Stopped | Phase::Done)
+    };
+    if !Marker::read_all(target).await?.iter().any(is_final) {
+        return Ok(());
+    }
+    Err(refused(
+        &format!(
+            "a cut-over has stopped connector {sink}, so applications may be using the target"
+        ),
+        format!(
+            "to remove the pipeline, run highwater cutover with --finish; to let the source overwrite the \
+             target again, run highwater connector resume {}",
+            shell_word(sink)
+        ),
+    ))
+}

@@ -1,0 +1,265 @@
+//! The steps between the barrier and the stop of the sink. Each can be repeated.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_database::WritableSession;
+use highwater_verify::{
+    Cause, CounterGap, Database, Engine, NoteKind, Options, Scope, TableName, counter_gaps,
+};
+
+use super::changes::indented;
+use super::{Cutover, REFUSED, large_objects, refused};
+use crate::cli::capture::RETRY;
+use crate::cli::endpoint::selected;
+use crate::cli::pipeline::Pipeline;
+use crate::cli::verify::{self, Verdict};
+use crate::error::{CliError, Exit};
+use crate::output;
+use crate::record_text::printable;
+
+/// The most tables that a warning names.
+const NAMED_TABLES: usize = 10;
+
+/// The sessions of the steps.
+struct Sessions {
+    source: Database,
+    target: Database,
+    writer: WritableSession,
+}
+
+impl Cutover<'_> {
+    /// Prepares and verifies a target that has the trail's records before `offset`. Returns the
+    /// fingerprint of the source's large objects, if they are copied.
+    pub(super) async fn run_steps(
+        &mut self,
+        pipeline: &Pipeline,
+        offset: u64,
+    ) -> Result<Option<String>, CliError> {
+        self.refuse_changes(pipeline, offset).await?;
+        let timeout = self.arguments.statement_timeout;
+        let mut sessions = Sessions {
+            source: self.connect_source().await?,
+            target: self.connect_target().await?,
+            writer: self.target.connect_writable(timeout).await?,
+        };
+        let all = sessions.source.tables().await?;
+        let tables = selected(&pipeline.source.config, &all)?;
+        let mut options =
+            Options { recheck: Duration::ZERO, statement_timeout: timeout, ..Options::default() };
+        pipeline.configure(self.api, &all, &mut options).await?;
+        let format = options.table_format.as_deref();
+        let names = sessions.target.target_names(&sessions.source, format).await?;
+        let is_postgres = sessions.source.engine == Engine::Postgres;
+        let own = all.iter().map(|table| &table.name);
+        let left_out: Vec<_> = own
+            .filter(|name| is_postgres || name.schema == sessions.source.name)
+            .filter(|name| !tables.iter().any(|table| table.name == **name))
+            .collect();
+        let scope = Scope { tables: &tables, names: &names, is_whole: left_out.is_empty() };
+        if !left_out.is_empty() {
+            self.warn(&format!("the pipeline does not copy {}", listed(&left_out)));
+        }
+        let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
+        let wanted: BTreeSet<_> = lineages.map(|name| names.of(name)).collect();
+        let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
+        let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
+
+        self.set_counters(&mut sessions, scope).await?;
+        let fingerprint = self.copy_large_objects(&mut sessions, scope, pipeline).await?;
+        self.check_foreign_keys(&mut sessions.target, &copies).await?;
+        self.refresh_statistics(&mut sessions.writer, &copies).await?;
+        drop(sessions);
+        self.refuse_changes(pipeline, offset).await?;
+        self.verify(pipeline, scope, &options, fingerprint.is_some()).await?;
+        Ok(fingerprint)
+    }
+
+    async fn set_counters(
+        &self,
+        sessions: &mut Sessions,
+        scope: Scope<'_>,
+    ) -> Result<(), CliError> {
+        let Sessions { source, target, writer } = sessions;
+        let (mut count, mut source_grants, mut target_grants) = (0, Vec::new(), Vec::new());
+        let reading =
+            if source.engine == Engine::Postgres { "SELECT ON SEQUENCE" } else { "SELECT ON" };
+        let writing = match target.engine {
+            Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
+            Engine::MySql => "SELECT, INSERT, ALTER ON",
+        };
+        for gap in counter_gaps(source, target, scope).await? {
+            match gap {
+                CounterGap::Behind { object, statement, .. } => match writer.rows(&statement).await
+                {
+                    Err(error) if error.cause == Cause::Denied => target_grants.push(object),
+                    set => count += set.map(|_| 1)?,
+                },
+                CounterGap::Unreadable { role: "source", object } => source_grants.push(object),
+                CounterGap::Unreadable { object, .. } => target_grants.push(object),
+                // The verification has a note about it.
+                CounterGap::Missing { .. } => {}
+            }
+        }
+        let mut remedy = String::new();
+        for (role, database, privileges, objects) in
+            [("source", source, reading, source_grants), ("target", target, writing, target_grants)]
+        {
+            if !objects.is_empty() {
+                let user = grantee(database).await?;
+                let grant = |object| format!("GRANT {privileges} {object} TO {user};");
+                let grants: Vec<_> = objects.iter().map(grant).collect();
+                remedy += &format!("\n    -- in the {role}\n{}", indented(&grants));
+            }
+        }
+        if !remedy.is_empty() {
+            let what = "the user may not read or set some sequences";
+            return Err(CliError::new(Exit::Denied, REFUSED, what)
+                .remedy(format!("run this SQL as an administrator, then {RETRY}{remedy}")));
+        }
+        self.say("sequences", &format!("{count} set"))
+    }
+
+    async fn copy_large_objects(
+        &self,
+        Sessions { source, target, writer }: &mut Sessions,
+        scope: Scope<'_>,
+        pipeline: &Pipeline,
+    ) -> Result<Option<String>, CliError> {
+        if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
+            return Ok(None);
+        }
+        let total = source.large_object_count(scope).await?;
+        if total == 0 && !scope.is_whole {
+            return Ok(None);
+        }
+        let sinks = verify::sinks_of(target).await;
+        let may_replace = sinks.iter().all(|sink| *sink == pipeline.sink.name);
+        let copied = match large_objects::copy(source, target, writer, may_replace).await {
+            Err(error) if error.exit == Exit::Denied => {
+                return Err(error.remedy(format!(
+                    "use the owner of the large objects in the URLs, or GRANT SELECT ON LARGE OBJECT for each; then {RETRY}"
+                )));
+            }
+            copied => copied?,
+        };
+        self.say("large objects", &format!("{} of {total} copied", copied.written))?;
+        Ok(Some(copied.fingerprint))
+    }
+
+    /// Searches for rows that violate a foreign key, which the sink may have suspended.
+    async fn check_foreign_keys(
+        &mut self,
+        target: &mut Database,
+        copies: &[TableName],
+    ) -> Result<(), CliError> {
+        let (keys, mut names, mut queries) =
+            (target.foreign_keys(copies).await?, Vec::new(), Vec::new());
+        for key in &keys {
+            if target.rows(&format!("{} LIMIT 1", key.violations)).await?.is_empty() {
+                continue;
+            }
+            let name = format!("{} of {}", key.name, key.table);
+            if key.is_validated {
+                names.push(name);
+                queries.push(format!("{};", key.violations));
+            } else {
+                self.warn(&format!("rows violate the foreign key {name}, which is NOT VALID"));
+            }
+        }
+        if !names.is_empty() {
+            return Err(refused(
+                &format!("rows of the target violate the foreign key {}", names.join(", and ")),
+                format!(
+                    "these queries list the rows in the target. Correct them in the source, or copy both tables again \
+                     with highwater snapshot if the source is right; then {RETRY}\n{}",
+                    indented(&queries)
+                ),
+            ));
+        }
+        self.say("foreign keys", &format!("{} checked", keys.len()))
+    }
+
+    async fn refresh_statistics(
+        &mut self,
+        writer: &mut WritableSession,
+        copies: &[TableName],
+    ) -> Result<(), CliError> {
+        let (engine, mut skipped) = (self.target.engine, Vec::new());
+        for table in copies {
+            let name = table.quoted(engine);
+            let sql = match engine {
+                // PostgreSQL only warns if the user may not analyze the table.
+                Engine::Postgres => format!(
+                    "ANALYZE {name}; SELECT 'error' FROM pg_class, pg_database WHERE pg_class.oid = {}::regclass \
+                     AND datname = current_database() AND NOT pg_has_role(relowner, 'USAGE') AND NOT pg_has_role(datdba, 'USAGE')",
+                    engine.literal(&name)
+                ),
+                Engine::MySql => format!("ANALYZE TABLE {name}"),
+            };
+            let rows = writer.rows(&sql).await?;
+            if rows.iter().flatten().any(|field| field.eq_ignore_ascii_case("error")) {
+                skipped.push(table);
+            }
+        }
+        if !skipped.is_empty() {
+            self.warn(&format!("the owner must run ANALYZE on {}", listed(&skipped)));
+        }
+        self.say("statistics", &format!("{} tables analyzed", copies.len() - skipped.len()))
+    }
+
+    async fn verify(
+        &mut self,
+        pipeline: &Pipeline,
+        scope: Scope<'_>,
+        options: &Options,
+        has_copied_large_objects: bool,
+    ) -> Result<(), CliError> {
+        let verdict = Verdict::of([&mut self.source, &mut self.target], scope, options).await?;
+        if let Err(error) = verdict.outcome(Some(pipeline), scope.tables, false) {
+            output::note(&verdict.text(false));
+            return Err(error);
+        }
+        // The source connector captures neither of these, and the earlier steps have made them equal.
+        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let gaps = counter_gaps(&mut source, &mut target, scope).await?;
+        if gaps.iter().any(|gap| matches!(gap, CounterGap::Behind { .. })) {
+            return Err(self.still_written(pipeline, "a sequence").await);
+        }
+        if has_copied_large_objects
+            && verdict.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
+        {
+            return Err(self.still_written(pipeline, "a large object").await);
+        }
+        for report in &verdict.reports {
+            let hidden = report.ignored_columns.iter();
+            for column in hidden.filter(|name| !report.missing_generated_columns.contains(name)) {
+                self.warn(&format!(
+                    "the target lacks the values of {}.{column}, which the pipeline excludes or masks",
+                    report.source
+                ));
+            }
+        }
+        verdict.notes.iter().for_each(|note| self.warn(&note.what));
+        verdict.outcome(Some(pipeline), scope.tables, self.arguments.strict)?;
+        self.say("verify", &format!("{} tables are equal", verdict.reports.len()))
+    }
+}
+
+/// Returns the session's user as `GRANT` names it.
+async fn grantee(database: &mut Database) -> Result<String, CliError> {
+    let engine = database.engine;
+    let user = database.value("SELECT CURRENT_USER").await?;
+    Ok(match user.rsplit_once('@').filter(|_| engine == Engine::MySql) {
+        Some((user, host)) => format!("{}@{}", engine.quoted(user), engine.quoted(host)),
+        None => engine.quoted(&user),
+    })
+}
+
+/// Joins the first few names with commas, and counts the others.
+fn listed(tables: &[&TableName]) -> String {
+    let mut names: Vec<_> = tables.iter().take(NAMED_TABLES).map(ToString::to_string).collect();
+    let others = tables.len() - names.len();
+    names.extend((others > 0).then(|| format!("and {others} more tables")));
+    printable(names.join(", ").as_bytes())
+}

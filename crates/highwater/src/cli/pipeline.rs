@@ -1,0 +1,179 @@
+//! Finds the connectors that replicate one database into another, and reads from their settings
+//! what the copy lacks on purpose. Used by `verify` and `cutover`.
+
+use highwater_connector::{name_pattern, qualified_name};
+use highwater_verify::{Listed, Options, TableReport};
+use serde_json::Value;
+
+use super::api::Api;
+use super::endpoint::{Endpoint, selected};
+use super::replicate::{checks, own_path, table_format};
+use crate::error::CliError;
+use crate::output::{items, plain, shell_word};
+
+/// A connector's name and configuration.
+#[derive(Clone)]
+pub(super) struct Connector {
+    pub(super) name: String,
+    pub(super) config: Value,
+}
+
+impl Connector {
+    /// Lists the connectors in the answer to `GET /connectors?expand=info`.
+    pub(super) fn all(answer: &Value) -> Vec<Self> {
+        let connector = |(name, entry): (&String, &Value)| Self {
+            name: name.clone(),
+            config: entry["info"]["config"].clone(),
+        };
+        answer.as_object().into_iter().flatten().map(connector).collect()
+    }
+
+    /// Returns a setting in lower case, or an empty string.
+    pub(super) fn setting(&self, key: &str) -> String {
+        self.config[key].as_str().unwrap_or_default().trim().to_lowercase()
+    }
+
+    /// Returns the items of a setting that is a list.
+    pub(super) fn list(&self, key: &str) -> impl Iterator<Item = &str> {
+        let items = self.config[key].as_str().unwrap_or_default().split(',');
+        items.map(str::trim).filter(|item| !item.is_empty())
+    }
+
+    fn captures(&self, database: &str) -> bool {
+        self.config["database.dbname"] == database
+            || self.list("database.include.list").any(|item| item == name_pattern(database))
+    }
+}
+
+/// A source connector, and a SQL sink that reads its trail.
+#[derive(Clone)]
+pub(super) struct Pipeline {
+    pub(super) source: Connector,
+    pub(super) sink: Connector,
+    /// Whether the connectors have the hosts and ports of the URLs too. The server may know a host
+    /// by another name.
+    pub(super) has_same_hosts: bool,
+}
+
+impl Pipeline {
+    /// Returns the pipelines between databases with the names of `source` and `target`.
+    pub(super) fn between(all: &[Connector], source: &Endpoint, target: &Endpoint) -> Vec<Self> {
+        let ([host, port, database], mut found) = (source.place(), Vec::new());
+        for sink in all {
+            let place = checks::sink_place(&sink.config);
+            let Some(place) = place.filter(|place| place[2] == target.place()[2]) else { continue };
+            let feeds = |own: &&Connector| {
+                own.config["topic.prefix"]
+                    .as_str()
+                    .is_some_and(|trail| sink.config["topics"] == trail)
+                    && own.captures(database)
+            };
+            found.extend(all.iter().find(feeds).map(|own| Self {
+                source: own.clone(),
+                sink: sink.clone(),
+                has_same_hosts: place == target.place()
+                    && own.config["database.hostname"] == host
+                    && own.config["database.port"].as_str().is_none_or(|own| own == port),
+            }));
+        }
+        found
+    }
+
+    pub(super) fn trail(&self) -> String {
+        plain(&self.sink.config["topics"])
+    }
+
+    /// Makes a comparison use the sink's table names and conversion rules, and leave out the columns
+    /// that the connectors exclude or mask. `tables` are the source's tables.
+    pub(super) async fn configure(
+        &self,
+        api: &Api,
+        tables: &[Listed],
+        options: &mut Options,
+    ) -> Result<(), CliError> {
+        options.table_format = options.table_format.take().or(table_format(&self.sink.config));
+        let described = api.get(&own_path(&self.source.name, "/tables")).await?;
+        for entry in items(&described["tables"]) {
+            let hidden = items(&entry["hidden_columns"]);
+            let is_entry = |table: &&Listed| {
+                entry["table"] == qualified_name(&table.name.schema, &table.name.table)
+            };
+            let table = tables.iter().take_while(|_| !hidden.is_empty()).find(is_entry);
+            // A partition may be compared as a part of its partitioned table.
+            for name in table.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])) {
+                let columns = hidden.iter().map(|column| format!("{name}.{}", plain(column)));
+                options.ignored_columns.extend(columns);
+            }
+        }
+        let prefix = format!("{}:", self.trail());
+        let fields = |key| {
+            let items = self.sink.list(key).map(|item| item.strip_prefix(&prefix).unwrap_or(item));
+            items.filter(|field| !field.contains(':')).map(str::to_owned).collect::<Vec<_>>()
+        };
+        options.ignored_columns.extend(fields("field.exclude.list"));
+        options.only_columns = fields("field.include.list");
+        Ok(())
+    }
+
+    /// Returns what to do about tables that differ. Advises a snapshot only for the tables that it can
+    /// repair.
+    pub(super) fn advice(&self, tables: &[Listed], different: &[&TableReport]) -> String {
+        let captured = selected(&self.source.config, tables).unwrap_or_else(|_| tables.to_vec());
+        let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
+        for report in different {
+            let name = &report.source;
+            let is_captured =
+                captured.iter().any(|table| table.name == *name || table.ancestors.contains(name));
+            match self.obstacle(report, is_captured) {
+                Some(sentence) => sentences.push(sentence),
+                None => repairable.push(shell_word(&qualified_name(&name.schema, &name.table))),
+            }
+        }
+        sentences.dedup();
+        if !repairable.is_empty() {
+            sentences.push(format!(
+                "check with highwater status that the pipeline runs without lag; to copy the rows \
+                 again, run highwater snapshot {} {}",
+                shell_word(&self.source.name),
+                repairable.join(" ")
+            ));
+        }
+        sentences.join("; ")
+    }
+
+    /// Explains why a snapshot cannot make a table equal, or returns `None` if it can.
+    fn obstacle(&self, report: &TableReport, is_captured: bool) -> Option<String> {
+        let (source, sink, table) = (&self.source, &self.sink, &report.source);
+        let [missing, extra, different, _] = report.counts;
+        let lacks_schema = report.is_missing || !report.missing_columns.is_empty();
+        let keeps_rows = source.list("skipped.operations").any(|operation| operation == "d")
+            || ["delete.enabled", "snapshot.delete.enabled"]
+                .iter()
+                .any(|key| sink.setting(key) == "false");
+        let transforming =
+            [source, sink].into_iter().find(|own| !own.setting("transforms").is_empty());
+        Some(if !is_captured {
+            format!(
+                "connector {} does not capture {table}, so leave it out with --tables, or add it to the pipeline",
+                source.name
+            )
+        } else if sink.setting("write.mode") == "history" {
+            format!("connector {} writes a history of changes, which cannot be verified", sink.name)
+        } else if let Some(Connector { name, .. }) = transforming {
+            format!(
+                "connector {name} has transforms, so pass the columns that they change to --ignore-columns"
+            )
+        } else if lacks_schema && sink.setting("schema.evolution") == "none" {
+            format!(
+                "connector {} has schema.evolution=none, so first create what {} lacks",
+                sink.name, report.target
+            )
+        } else if keeps_rows && !lacks_schema && extra > 0 && missing + different == 0 {
+            format!(
+                "the pipeline's settings keep the rows that were deleted from {table}; delete them in the target if you do not need them"
+            )
+        } else {
+            return None;
+        })
+    }
+}

@@ -1,0 +1,293 @@
+//! Compares sequences and auto-increment counters, which logical replication does not carry.
+
+use std::fmt;
+
+use super::{Scope, name_at, schema_list};
+use crate::catalog::text;
+use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
+
+/// Lists each sequence, with one row for each column that owns it or uses it in its default. The
+/// last field is true if the column stores the sequence's values as they are.
+const POSTGRES_SEQUENCES: &str = r"
+    SELECT n.nspname, c.relname, seqincrement, seqmin, seqmax, tn.nspname, t.relname, attname,
+           atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
+           AND (attidentity <> '' OR pg_get_expr(adbin, adrelid) ~ '^nextval\([^()]*\)$')
+    FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oid = c.relnamespace
+    LEFT JOIN (
+        SELECT objid AS seq, refobjid AS rel, refobjsubid AS number FROM pg_depend
+        WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass AND deptype IN ('a', 'i')
+        UNION SELECT refobjid, adrelid, adnum FROM pg_attrdef f JOIN pg_depend ON objid = f.oid
+        WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass) u ON seq = c.oid
+    LEFT JOIN pg_class t ON t.oid = rel LEFT JOIN pg_namespace tn ON tn.oid = t.relnamespace
+    LEFT JOIN pg_attribute ON attrelid = rel AND attnum = number
+    LEFT JOIN pg_attrdef ON adrelid = rel AND adnum = number
+    WHERE n.nspname !~ '^pg_' AND NOT EXISTS (
+        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')
+    ORDER BY 1, 2, 6, 7, 8";
+
+/// Turns off MySQL's cache of table statistics, which include the counters. MariaDB has no such
+/// cache, and ignores the comment.
+const MYSQL_FRESH_COUNTERS: &str =
+    "SET /*!80000 information_schema_stats_expiry = 0, */ @highwater = 0";
+
+/// A column that takes its values from a [`Counter`].
+#[derive(Debug)]
+struct CounterColumn {
+    table: TableName,
+    name: String,
+    /// Whether the column stores the counter's values as they are.
+    is_plain: bool,
+}
+
+/// A sequence, or the auto-increment counter of a MySQL table.
+#[derive(Debug)]
+struct Counter {
+    /// The name of the sequence or the table.
+    name: TableName,
+    is_sequence: bool,
+    columns: Vec<CounterColumn>,
+    increment: i128,
+    /// The lowest and the highest value of a PostgreSQL sequence.
+    bounds: Option<[i128; 2]>,
+    /// The next value. `None` until it is read, and if the user may not read it.
+    next: Option<i128>,
+}
+
+impl Counter {
+    fn new(name: TableName, is_sequence: bool) -> Self {
+        Self { name, is_sequence, columns: Vec::new(), increment: 1, bounds: None, next: None }
+    }
+
+    fn label(&self) -> String {
+        match self.is_sequence {
+            true => format!("sequence {}", self.name),
+            false => format!("the auto-increment counter of {}", self.name),
+        }
+    }
+
+    /// Returns true if this counter of the target takes the place of a counter of the source.
+    fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
+        let feeds = |wanted: &CounterColumn| {
+            let (table, name) = (names.of(&wanted.table), wanted.name.to_lowercase());
+            self.columns.iter().any(|own| own.table == table && own.name.to_lowercase() == name)
+        };
+        let has_name =
+            self.is_sequence && original.is_sequence && self.name == names.of(&original.name);
+        (self.increment > 0) == (original.increment > 0)
+            && (has_name || original.columns.iter().any(feeds))
+    }
+
+    /// Returns the value that the counter reaches last.
+    fn furthest(&self, values: impl Iterator<Item = i128>) -> Option<i128> {
+        if self.increment > 0 { values.max() } else { values.min() }
+    }
+
+    /// Returns the statement after which the counter's next value is `next`.
+    fn setting(&self, engine: Engine, next: i128) -> String {
+        let name = self.name.quoted(engine);
+        let last = next - self.increment;
+        match self.bounds {
+            Some([low, high]) if (low..=high).contains(&last) => {
+                format!("SELECT setval({}, {last})", engine.literal(&name))
+            }
+            Some(_) => format!("SELECT setval({}, {next}, false)", engine.literal(&name)),
+            None if self.is_sequence => format!("SELECT SETVAL({name}, {next}, 0)"),
+            None => format!("ALTER TABLE {name} AUTO_INCREMENT = {next}"),
+        }
+    }
+}
+
+/// A sequence or auto-increment counter that does not continue in the target where the source's ends.
+#[derive(Clone, Debug)]
+pub enum CounterGap {
+    /// The target's counter would return values that have been used.
+    Behind {
+        /// The target's counter, such as `sequence public.orders_id_seq`.
+        label: String,
+        /// The quoted name of the target's sequence or table.
+        object: String,
+        /// The value that the counter returns next.
+        next: i128,
+        /// The value that it should return next.
+        wanted: i128,
+        /// The SQL statement that advances the counter.
+        statement: String,
+    },
+    /// The target has no counter in the place of the source's.
+    Missing {
+        /// The source's counter.
+        label: String,
+    },
+    /// The user may not read a sequence.
+    Unreadable {
+        /// `source` or `target`.
+        role: &'static str,
+        /// The quoted name of the sequence.
+        object: String,
+    },
+}
+
+impl fmt::Display for CounterGap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Behind { label, next, wanted, .. } => {
+                write!(f, "{label} is behind: its next value is {next}, and should be {wanted}")
+            }
+            Self::Missing { label } => write!(f, "the target has nothing in place of {label}"),
+            Self::Unreadable { role, object } => {
+                write!(f, "not compared: the user may not read sequence {object} of the {role}")
+            }
+        }
+    }
+}
+
+impl Database {
+    /// Lists counters without their sequences' values. In MySQL, only the databases of `tables` are
+    /// searched.
+    async fn counters(&mut self, tables: &[TableName]) -> Result<Vec<Counter>, Error> {
+        if self.engine == Engine::MySql {
+            return self.mysql_counters(&schema_list(self.engine, tables)).await;
+        }
+        let column = |row: &Vec<String>| CounterColumn {
+            table: name_at(row, 5),
+            name: text(row, 7).to_owned(),
+            is_plain: text(row, 8) == "t",
+        };
+        let parse = |rows: &[Vec<String>]| {
+            let number = |at| text(&rows[0], at).parse().unwrap_or(1);
+            Counter {
+                columns: rows.iter().map(column).filter(|column| !column.name.is_empty()).collect(),
+                increment: number(2),
+                bounds: Some([number(3), number(4)]),
+                ..Counter::new(name_at(&rows[0], 0), true)
+            }
+        };
+        let rows = self.rows(POSTGRES_SEQUENCES).await?;
+        Ok(rows.chunk_by(|left, right| left.get(..2) == right.get(..2)).map(parse).collect())
+    }
+
+    async fn mysql_counters(&mut self, schemas: &str) -> Result<Vec<Counter>, Error> {
+        self.rows(MYSQL_FRESH_COUNTERS).await?;
+        let sql = format!(
+            "SELECT table_schema, table_name, column_name FROM information_schema.columns
+             WHERE table_schema IN ({schemas}) AND extra LIKE '%auto_increment%'"
+        );
+        let columns = self.rows(&sql).await?;
+        let sql = format!(
+            "SELECT table_schema, table_name, table_type, auto_increment FROM information_schema.tables
+             WHERE table_schema IN ({schemas}) AND table_type <> 'VIEW' ORDER BY 1, 2"
+        );
+        let parse = |row: &Vec<String>| {
+            let mut counter = Counter::new(name_at(row, 0), text(row, 2) == "SEQUENCE");
+            if !counter.is_sequence {
+                let column = columns.iter().find(|column| column.get(..2) == row.get(..2))?;
+                let (table, name) = (counter.name.clone(), text(column, 2).to_owned());
+                counter.columns.push(CounterColumn { table, name, is_plain: true });
+                counter.next = Some(text(row, 3).parse().unwrap_or(1).max(1));
+            }
+            Some(counter)
+        };
+        Ok(self.rows(&sql).await?.iter().filter_map(parse).collect())
+    }
+
+    /// Reads the next value of a sequence, if the user may. Does not advance it.
+    async fn read_sequence(&mut self, counter: &mut Counter) -> Result<(), Error> {
+        if !counter.is_sequence {
+            return Ok(());
+        }
+        let fields = match self.engine {
+            Engine::Postgres => {
+                format!(
+                    "last_value::numeric + is_called::int * ({0})::numeric, {0}",
+                    counter.increment
+                )
+            }
+            // An increment of 0 stands for the server's auto_increment_increment.
+            Engine::MySql => "next_not_cached_value, IF(increment = 0, 1, increment)".to_owned(),
+        };
+        let sql = format!("SELECT {fields} FROM {}", counter.name.quoted(self.engine));
+        match self.rows(&sql).await {
+            Err(error) if error.cause == Cause::Denied => {}
+            rows => {
+                let row = rows?.pop().unwrap_or_default();
+                counter.next = text(&row, 0).parse().ok();
+                counter.increment = text(&row, 1).parse().unwrap_or(1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the value that follows all values in a counter's columns, unless they have none.
+    async fn after_rows(&mut self, counter: &Counter) -> Result<Option<i128>, Error> {
+        let (engine, mut values) = (self.engine, Vec::new());
+        let function = if counter.increment > 0 { "MAX" } else { "MIN" };
+        for CounterColumn { table, name, .. } in counter.columns.iter().filter(|it| it.is_plain) {
+            let sql =
+                format!("SELECT {function}({}) FROM {}", engine.quoted(name), table.quoted(engine));
+            let value = self.value(&sql).await?;
+            values.extend(value.split('.').next().and_then(|whole| whole.parse::<i128>().ok()));
+        }
+        Ok(counter.furthest(values.into_iter()).map(|last| last.saturating_add(counter.increment)))
+    }
+}
+
+/// Compares the counters of the tables of `scope`, and the sequences that belong to no table.
+///
+/// A counter of the target should continue where the source's does. If the source has none, it should
+/// continue after the values in its column.
+///
+/// # Errors
+/// If a query fails.
+pub async fn counter_gaps(
+    source: &mut Database,
+    target: &mut Database,
+    Scope { tables, names, is_whole }: Scope<'_>,
+) -> Result<Vec<CounterGap>, Error> {
+    let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
+    let tables: Vec<_> = lineages.cloned().collect();
+    let copies: Vec<_> = tables.iter().map(|table| names.of(table)).collect();
+    let feeds = |counter: &Counter, tables: &[TableName]| {
+        counter.columns.iter().any(|column| tables.contains(&column.table))
+    };
+    let (mut originals, mut gaps) = (source.counters(&tables).await?, Vec::new());
+    let mut counters = target.counters(&copies).await?;
+    // Only a query of a MariaDB sequence shows its direction, which the matching needs.
+    for counter in counters.iter_mut().filter(|counter| counter.bounds.is_none()) {
+        target.read_sequence(counter).await?;
+    }
+    originals.retain(|original| original.columns.is_empty() || feeds(original, &tables));
+    for original in &mut originals {
+        source.read_sequence(original).await?;
+        if !counters.iter().any(|counter| counter.replaces(original, names)) {
+            let is_needed = is_whole || !original.columns.is_empty();
+            gaps.extend(is_needed.then(|| CounterGap::Missing { label: original.label() }));
+        } else if original.next.is_none() {
+            let object = original.name.quoted(source.engine);
+            gaps.push(CounterGap::Unreadable { role: "source", object });
+        }
+    }
+    for mut counter in counters {
+        let replaced = originals.iter().filter(|original| counter.replaces(original, names));
+        let replaced: Vec<_> = replaced.map(|original| original.next).collect();
+        if replaced.is_empty() && !feeds(&counter, &copies) {
+            continue;
+        }
+        target.read_sequence(&mut counter).await?;
+        let object = counter.name.quoted(target.engine);
+        let Some(next) = counter.next else {
+            gaps.push(CounterGap::Unreadable { role: "target", object });
+            continue;
+        };
+        let wanted = match counter.furthest(replaced.into_iter().flatten()) {
+            None => target.after_rows(&counter).await?,
+            wanted => wanted,
+        };
+        if let Some(wanted) = counter.furthest(wanted.into_iter().chain([next]))
+            && wanted != next
+        {
+            let (label, statement) = (counter.label(), counter.setting(target.engine, wanted));
+            gaps.push(CounterGap::Behind { label, object, next, wanted, statement });
+        }
+    }
+    Ok(gaps)
+}

@@ -1,0 +1,83 @@
+//! Reads foreign keys, and builds the queries that find the rows which violate them.
+
+use super::{name_at, schema_list};
+use crate::catalog::text;
+use crate::{Database, Engine, Error, TableName};
+
+/// Lists one row for each column of a foreign key. A key of a partitioned table is listed once.
+const POSTGRES_KEYS: &str = "\
+    SELECT cn.nspname, c.relname, conname, pn.nspname, p.relname, ca.attname, pa.attname,
+           convalidated, c.relkind = 'r', p.relkind = 'r'
+    FROM pg_constraint CROSS JOIN unnest(conkey, confkey) WITH ORDINALITY k (own, other, place)
+    JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace cn ON cn.oid = c.relnamespace
+    JOIN pg_class p ON p.oid = confrelid JOIN pg_namespace pn ON pn.oid = p.relnamespace
+    JOIN pg_attribute ca ON ca.attrelid = conrelid AND ca.attnum = own
+    JOIN pg_attribute pa ON pa.attrelid = confrelid AND pa.attnum = other
+    WHERE contype = 'f' AND conparentid = 0 ORDER BY 1, 2, 3, place";
+
+/// A foreign key constraint.
+#[derive(Clone, Debug)]
+pub struct ForeignKey {
+    /// The constraint's name.
+    pub name: String,
+    /// The referring table.
+    pub table: TableName,
+    /// The referenced table.
+    pub parent: TableName,
+    /// False for a PostgreSQL constraint that is `NOT VALID`, which existing rows may violate.
+    pub is_validated: bool,
+    /// A query for the referring columns of the rows whose referenced row does not exist.
+    pub violations: String,
+}
+
+impl Database {
+    /// Returns the foreign keys that lead from or to one of `tables`.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn foreign_keys(&mut self, tables: &[TableName]) -> Result<Vec<ForeignKey>, Error> {
+        let engine = self.engine;
+        let sql = match engine {
+            Engine::Postgres => POSTGRES_KEYS.to_owned(),
+            Engine::MySql => format!(
+                "SELECT table_schema, table_name, constraint_name, referenced_table_schema,
+                        referenced_table_name, column_name, referenced_column_name, 't'
+                 FROM information_schema.key_column_usage
+                 WHERE referenced_table_name IS NOT NULL AND table_schema IN ({})
+                 ORDER BY 1, 2, 3, ordinal_position",
+                schema_list(engine, tables)
+            ),
+        };
+        let parse = |rows: &[Vec<String>]| {
+            let first = &rows[0];
+            let (table, parent) = (name_at(first, 0), name_at(first, 3));
+            // A foreign key does not apply to the tables that inherit from its tables.
+            let from = |name: &TableName, at| {
+                format!(
+                    "{}{}",
+                    if text(first, at) == "t" { "ONLY " } else { "" },
+                    name.quoted(engine)
+                )
+            };
+            let (mut columns, mut equalities) = (Vec::new(), Vec::new());
+            for row in rows {
+                let column = format!("c.{}", engine.quoted(text(row, 5)));
+                equalities.push(format!("p.{} = {column}", engine.quoted(text(row, 6))));
+                columns.push(column);
+            }
+            let violations = format!(
+                "SELECT {} FROM {} c WHERE {} IS NOT NULL AND NOT EXISTS (SELECT 1 FROM {} p WHERE {})",
+                columns.join(", "),
+                from(&table, 8),
+                columns.join(" IS NOT NULL AND "),
+                from(&parent, 9),
+                equalities.join(" AND ")
+            );
+            let (name, is_validated) = (text(first, 2).to_owned(), text(first, 7) == "t");
+            ForeignKey { name, table, parent, is_validated, violations }
+        };
+        let rows = self.rows(&sql).await?;
+        let keys = rows.chunk_by(|left, right| left.get(..3) == right.get(..3)).map(parse);
+        Ok(keys.filter(|key| tables.contains(&key.table) || tables.contains(&key.parent)).collect())
+    }
+}

@@ -1,0 +1,132 @@
+//! Finds the source's indexes that the target lacks. Indexes match by definition, not by name.
+
+use std::collections::BTreeSet;
+
+use crate::catalog::text;
+use crate::{Database, Engine, Error, TableName, TableReport};
+
+#[derive(Debug, Default)]
+struct Index {
+    name: String,
+    is_unique: bool,
+    /// The access method in lower case. Empty for the ordinary ones, B-tree and hash.
+    method: String,
+    /// The key's column names in lower case. An expression is an empty string.
+    columns: Vec<String>,
+    /// The expressions and the predicate, as PostgreSQL prints them.
+    expressions: String,
+}
+
+impl Index {
+    /// Returns true if this index serves the queries of `wanted` and enforces its constraint.
+    fn covers(&self, wanted: &Self, is_same_engine: bool) -> bool {
+        let has_key = match wanted.is_unique {
+            true => {
+                self.is_unique
+                    && BTreeSet::from_iter(&self.columns) == BTreeSet::from_iter(&wanted.columns)
+            }
+            false => self.columns.starts_with(&wanted.columns),
+        };
+        has_key
+            && self.method == wanted.method
+            && (!is_same_engine || self.expressions == wanted.expressions)
+    }
+}
+
+impl Database {
+    async fn indexes(&mut self, table: &TableName) -> Result<Vec<Index>, Error> {
+        let (engine, name) = (self.engine, table.quoted(self.engine));
+        // The positions of the index name, the "not unique" flag, the column and the method.
+        let (sql, [index, repeats, column, method]) = match engine {
+            Engine::MySql => (format!("SHOW INDEX FROM {name}"), [2, 1, 4, 10]),
+            Engine::Postgres => {
+                let sql = format!(
+                    "SELECT relname, (NOT indisunique)::int, attname, amname,
+                            concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))
+                     FROM pg_index JOIN pg_class c ON c.oid = indexrelid JOIN pg_am m ON m.oid = relam
+                     CROSS JOIN unnest(indkey) WITH ORDINALITY k (number, place)
+                     LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = number
+                     WHERE indrelid = to_regclass({}) AND indisvalid AND place <= indnkeyatts
+                     ORDER BY relname, place",
+                    engine.literal(&name)
+                );
+                (sql, [0, 1, 2, 3])
+            }
+        };
+        let parse = |rows: &[Vec<String>]| Index {
+            name: text(&rows[0], index).to_owned(),
+            is_unique: text(&rows[0], repeats) == "0",
+            method: Some(text(&rows[0], method).to_lowercase())
+                .filter(|method| method != "btree" && method != "hash")
+                .unwrap_or_default(),
+            columns: rows.iter().map(|row| text(row, column).to_lowercase()).collect(),
+            expressions: match engine {
+                Engine::Postgres => text(&rows[0], 4).to_owned(),
+                Engine::MySql => String::new(),
+            },
+        };
+        let rows = self.rows(&sql).await?;
+        Ok(rows
+            .chunk_by(|left, right| text(left, index) == text(right, index))
+            .map(parse)
+            .collect())
+    }
+}
+
+/// Describes each index of a compared table that its copy lacks. An index of a column that was left
+/// out on purpose does not count.
+pub(super) async fn missing(
+    source: &mut Database,
+    target: &mut Database,
+    reports: &[TableReport],
+) -> Result<Vec<String>, Error> {
+    let (mut sentences, is_same_engine) = (Vec::new(), source.engine == target.engine);
+    for report in reports.iter().filter(|report| !report.is_missing && report.error.is_none()) {
+        let existing = target.indexes(&report.target).await?;
+        for index in source.indexes(&report.source).await? {
+            let mut ignored = report.ignored_columns.iter();
+            if ignored.any(|column| index.columns.contains(&column.to_lowercase()))
+                || existing.iter().any(|copy| copy.covers(&index, is_same_engine))
+            {
+                continue;
+            }
+            let parts = index.columns.iter().map(|name| if name.is_empty() { "…" } else { name });
+            sentences.push(format!(
+                "{} lacks the {}index {} ({})",
+                report.target,
+                if index.is_unique { "unique " } else { "" },
+                index.name,
+                parts.collect::<Vec<_>>().join(", ")
+            ));
+        }
+    }
+    Ok(sentences)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unique_index_needs_the_same_columns_and_another_needs_a_prefix() {
+        let index = |text: &str| Index {
+            is_unique: text.starts_with('!'),
+            columns: text.trim_start_matches('!').split(' ').map(str::to_owned).collect(),
+            ..Index::default()
+        };
+        for (existing, wanted, expected) in [
+            ("a b", "a", true),
+            ("a b", "b", false),
+            ("!a", "a", true),
+            ("a", "!a", false),
+            ("!b a", "!a b", true),
+            ("!a b", "!a", false),
+        ] {
+            assert_eq!(
+                index(existing).covers(&index(wanted), true),
+                expected,
+                "{existing} {wanted}"
+            );
+        }
+    }
+}
