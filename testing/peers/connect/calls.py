@@ -475,11 +475,12 @@ def failures(both):
     for path in ["/status", "/tasks/0/status", "/tasks", "/offsets", ""]:
         both.call("GET", f"/connectors/store{path}")
     both.call("GET", "/connectors?expand=status")
-    for query in ["", "?onlyFailed=true", "?includeTasks=true", "?includeTasks=true&onlyFailed=true"]:
+    for query in ["", "?onlyFailed=true"]:
         both.call("POST", f"/connectors/store/restart{query}")
         both.until("store", fails)
-    both.call("POST", "/connectors/store/tasks/0/restart")
-    both.until("store", fails)
+    for path in ["restart?includeTasks=true", "restart?includeTasks=true&onlyFailed=true", "tasks/0/restart"]:
+        both.restart_failed_task(f"/connectors/store/{path}")
+        both.until("store", fails)
     both.call("PUT", "/connectors/store/pause")
     both.until("store", state("PAUSED", "FAILED"))
     both.call("POST", "/connectors/store/tasks/0/restart")

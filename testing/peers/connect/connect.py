@@ -26,6 +26,7 @@ from testing.peers.connect import compare
 from testing.peers.connect import exceptions
 from testing.peers.connect import openapi
 from testing.peers.connect import servers
+from testing.support.waiting import wait_until
 
 # Seconds until both must be in a state.
 SOON = 30
@@ -90,6 +91,12 @@ class Both:
         """Sends a request to both and compares."""
         text, judge, ours = self.ask(method, path, body, headers)
         self.count(Call(method, path, text, judge, ours, text is not None and judge.status == 500))
+
+    def restart_failed_task(self, path):
+        """Restarts a task that fails again. Until it has, Kafka Connect can still report the earlier failure."""
+        earlier = self.judge.task_failures()
+        self.call("POST", path)
+        wait_until("Kafka Connect's task fails again", lambda: self.judge.task_failures() > earlier)
 
     def left(self, call):
         """All differences of a call, and those that no exception stands for."""

@@ -107,6 +107,11 @@ class Judge:
         """Its last words."""
         return processes.tail_of(os.path.join(self.folder, "worker.log"))
 
+    def task_failures(self):
+        """Returns the number of task failures that the worker has logged."""
+        with open(os.path.join(self.folder, "worker.log"), encoding="utf-8", errors="replace") as file:
+            return file.read().count("Task threw an uncaught and unrecoverable exception")
+
     def stop(self):
         """Ends the worker, then its Kafka."""
         processes.stop(self.child)
