@@ -30,6 +30,13 @@ pub struct TableIdentity {
     /// name must skip such a description.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
+    /// Whether the table was dropped because an online schema change replaced it with a copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_rebuilt: bool,
+    /// The foreign keys with unlogged actions that a change of this table can reach, directly or
+    /// through other keys in the list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cascades: Vec<Cascade>,
 }
 
 impl TableIdentity {
@@ -164,4 +171,51 @@ impl std::fmt::Display for QualifiedColumn {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}.{}", self.table, self.column)
     }
+}
+
+/// The name of the record header that marks a change which ran no foreign key actions, because its
+/// session had `foreign_key_checks=0`. Only records of tables with [`TableIdentity::cascades`] have it.
+pub const NO_CASCADE_HEADER: &str = "hw.no_cascade";
+
+/// The effect of a foreign key on the child rows when their parent row is deleted or updated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyAction {
+    /// The child rows do not change.
+    #[default]
+    None,
+    /// The child rows are deleted, or get the parent row's new values.
+    Cascade,
+    /// The referring columns of the child rows become NULL.
+    SetNull,
+}
+
+/// A foreign key whose actions change child rows without change events.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Cascade {
+    /// The id of the referenced table.
+    pub parent_id: String,
+    /// The qualified name of the child table.
+    pub table: String,
+    /// The id of the child table.
+    pub table_id: String,
+    /// The child table's referring columns. Empty if a column of the key is hidden or unknown, so
+    /// that consumers cannot repeat the action.
+    pub columns: Vec<CascadeColumn>,
+    /// The referenced columns, in the order of `columns`.
+    pub parent_columns: Vec<CascadeColumn>,
+    /// The effect of deleting a parent row.
+    pub on_delete: KeyAction,
+    /// The effect of changing a referenced value.
+    pub on_update: KeyAction,
+}
+
+/// A column of a foreign key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CascadeColumn {
+    /// The column's id.
+    pub id: String,
+    /// The column's name.
+    pub name: String,
 }

@@ -72,7 +72,10 @@ pub use highwater_data::{
 pub use highwater_protocol::TopicPartition;
 pub use hold::{Claim, Fact, Hold};
 pub use hw::{HW_HEADER, Hw, HwError, RecordId};
-pub use identity::{Bounds, HiddenColumn, Limit, Parent, QualifiedColumn, TableIdentity};
+pub use identity::{
+    Bounds, Cascade, CascadeColumn, HiddenColumn, KeyAction, Limit, NO_CASCADE_HEADER, Parent,
+    QualifiedColumn, TableIdentity,
+};
 pub use json::Json;
 pub use json_scanner::JsonScanner;
 pub use offset::{Position, SourceOffset, SourcePartition};

@@ -9,7 +9,7 @@ use highwater_connector::{
     HiddenColumn, QualifiedColumn, TableDescription, TableIdentity, name_parts,
 };
 
-use super::ColumnRules;
+use super::{ColumnRules, copies};
 use crate::schema::{At, SchemaHistory};
 
 /// A column of a source table, whether or not it is delivered.
@@ -71,7 +71,18 @@ impl ColumnRules {
         // After an offset reset, positions may be lower than those of every description.
         let own = own.cloned().or_else(|| history.previous(table.table, id, at)).or(newest.clone());
 
-        let mut memory = Memory::new(self, table);
+        // A copy that is named after a table gets that table's rules from its first description on.
+        let mut related = table.related.to_vec();
+        related.extend(
+            table
+                .names
+                .first()
+                .filter(|_| own.is_none())
+                .map(|name| copies::originals(name))
+                .unwrap_or_default(),
+        );
+        let with_originals = &SourceTable { related: &related, ..*table };
+        let mut memory = Memory::new(self, with_originals);
         if let Some(own) = &own {
             memory.inherit(own);
         }
@@ -79,7 +90,7 @@ impl ColumnRules {
             memory.inherit_later(&newest, own.as_deref());
         }
         if !self.is_empty() {
-            for other in predecessors(history, table, own.as_deref(), at) {
+            for other in predecessors(history, with_originals, own.as_deref(), at) {
                 memory.inherit(&other);
             }
         }
@@ -87,7 +98,16 @@ impl ColumnRules {
         for column in &mut hidden {
             column.listed_as = own.as_ref().and_then(|own| self.listed_name(own, column));
         }
-        let warnings = hidden.iter().filter_map(|column| self.warning(table, column)).collect();
+        let mut warnings: Vec<_> =
+            hidden.iter().filter_map(|column| self.warning(table, column)).collect();
+        warnings.extend(self.lookalike_warnings(history, table, &hidden));
+        let exposed = copies::exposed(history, table, own.as_deref(), &hidden);
+        let uncovered = exposed.iter().filter(|exposed| !self.is_restricted(&exposed.name));
+        warnings.extend(uncovered.map(|exposed| exposed.warning(table.table)));
+        if let Some(id) = id {
+            let earlier = exposed.into_iter().map(|exposed| exposed.name);
+            self.record_matches(id, &hidden, earlier);
+        }
         let revealed = own.map(|own| revealed(&own, table, &hidden)).unwrap_or_default();
         let remembered =
             hidden.iter().filter(|column| column.position.is_some()).cloned().collect();
@@ -165,6 +185,9 @@ impl ColumnRules {
         }
         let (cause, state) = match column.suspected.first() {
             Some(vanished) => (vanished, "is withheld, because it may hold values of"),
+            None if copies::is_named_after_match(table, column) => {
+                (column, "is hidden, because it may be a copy of")
+            }
             None => (column, "stays hidden, because it was"),
         };
         let (former, remedy) = match cause.matched.first() {
@@ -348,7 +371,7 @@ impl<'a> Memory<'a> {
                 Some((_, _, is_key)) => is_own && !is_key && namesake != hidden.position,
                 None if is_own => true,
                 // A table that follows a dropped one is often unrelated to it.
-                None if before.identity.is_dropped => {
+                None if before.identity.is_dropped && !before.identity.is_rebuilt => {
                     namesake.is_none() && hidden.position == Some(position)
                 }
                 None => namesake.is_none(),

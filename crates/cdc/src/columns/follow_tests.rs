@@ -266,3 +266,57 @@ fn a_rename_that_takes_a_column_off_the_include_list_is_reported() {
     source.configure("column.include.list", "s.t.(id|a|b)");
     assert_eq!(source.observe("s.t", seen("T", "1=id 2=b")), "id b");
 }
+
+#[test]
+fn a_copy_that_is_named_after_a_table_never_delivers_its_hidden_column() {
+    for name in ["s.t_new", "s.new_t", "s._t_tmp", "s._alembic_tmp_t", "s.T__COPY"] {
+        let mut source = excluding_ssn();
+        assert_eq!(source.observe(name, seen("COPY", "1=id 2=a 3=ssn")), "id a", "{name}");
+        assert!(source.followed().warnings[0].contains("may be a copy of"), "{name}");
+        assert_eq!(source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn")), "id a");
+        assert!(source.followed().warnings.is_empty());
+    }
+}
+
+#[test]
+fn a_copy_hides_a_column_that_the_original_has_renamed() {
+    let mut source = excluding_ssn();
+    source.observe("s.t", seen("T", "1=id 2=a 3=tax"));
+    assert_eq!(source.observe("s.t_new", seen("COPY", "1=id 2=a 3=tax")), "id a");
+}
+
+#[test]
+fn a_table_that_was_delivered_before_the_rule_keeps_its_columns() {
+    let mut source = Source::with(EXCLUDE, "");
+    source.observe("s.t_new", seen("OTHER", "1=id 2=ssn"));
+    source.configure(EXCLUDE, "s.t.ssn");
+    assert_eq!(source.observe("s.t_new", seen("OTHER", "1=id 2=ssn")), "id ssn");
+}
+
+#[test]
+fn a_table_with_the_columns_of_another_is_reported_before_and_after_it_takes_the_name() {
+    let mut source = excluding_ssn();
+    source.observe("s.t_unrelated", seen("OTHER", "1=id 3=ssn"));
+    assert!(source.followed().warnings.is_empty());
+    assert_eq!(source.observe("s.t_v2", seen("COPY", "1=id 2=a 3=ssn")), "id a ssn");
+    assert!(source.followed().warnings[0].contains("column s.t_v2.ssn is delivered"));
+    assert_eq!(source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn")), "id a");
+    let (followed, resolved) = source.last.clone().unwrap();
+    assert_eq!(resolved.change.unwrap().exposed_columns, ["3"]);
+    assert!(followed.warnings[0].contains("was delivered as s.t_v2.ssn"));
+    source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn 4=b"));
+    assert_eq!(source.followed().warnings, followed.warnings);
+    source.configure(EXCLUDE, "s.t.ssn,s.t_v2.ssn");
+    source.observe("s.t", seen("COPY", "1=id 2=a 3=ssn 4=b"));
+    assert!(source.followed().warnings.is_empty());
+    assert!(source.rules.unmatched(&[]).is_empty());
+}
+
+#[test]
+fn a_rule_that_hides_a_renamed_column_is_not_unmatched() {
+    let mut source = excluding_ssn();
+    source.observe("s.t", seen("T", "1=id 2=a 3=tax"));
+    assert!(source.rules.unmatched(&["s.t.tax".to_owned()]).is_empty());
+    source.observe("s.t", dropping(seen("T", "1=id 2=a"), "3"));
+    assert_eq!(source.rules.unmatched(&[]), ["s.t.ssn"]);
+}

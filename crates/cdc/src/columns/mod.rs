@@ -1,8 +1,12 @@
 //! Debezium's keys that select, mask and shorten columns, and that choose the record key.
 
+mod copies;
 mod follow;
 #[cfg(test)]
 mod follow_tests;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use highwater_connector::{Config, HiddenColumn, Problem, patterns};
 
@@ -24,6 +28,9 @@ pub struct ColumnRules {
     /// The hidden columns of one table. It is empty except in the rules that `follow` returns for
     /// that table.
     remembered: Vec<HiddenColumn>,
+    /// The present and former column names through which a rule hides a column, by table id. All
+    /// clones share the map, so that a task's background checks see what `follow` has found.
+    matches: Arc<Mutex<BTreeMap<String, Vec<String>>>>,
 }
 
 impl ColumnRules {
@@ -61,7 +68,7 @@ impl ColumnRules {
                 keys.push(compile(KEY_COLUMNS, &[pattern])?);
             }
         }
-        Ok(Self { filter: NameFilter { include, exclude }, masks, keys, remembered: Vec::new() })
+        Ok(Self { filter: NameFilter { include, exclude }, masks, keys, ..Self::default() })
     }
 
     /// Returns true if `message.key.columns` is set.
@@ -180,15 +187,40 @@ impl ColumnRules {
         self.keys.iter().flat_map(|patterns| patterns.unmatched(names)).collect()
     }
 
+    /// Stores the names through which the rules hide the columns of a table, for [`Self::unmatched`].
+    /// `earlier` has the names under which hidden columns were once delivered.
+    fn record_matches(
+        &self,
+        table_id: &str,
+        hidden: &[HiddenColumn],
+        earlier: impl Iterator<Item = String>,
+    ) {
+        let present = hidden.iter().filter(|column| column.position.is_some());
+        let causes = present.flat_map(|column| column.suspected.iter().chain([column]));
+        let names: Vec<_> = causes
+            .flat_map(|cause| &cause.matched)
+            .map(ToString::to_string)
+            .chain(earlier)
+            .collect();
+        let mut matches = self.matches.lock().unwrap_or_else(PoisonError::into_inner);
+        matches.remove(table_id);
+        matches.extend((!names.is_empty()).then(|| (table_id.to_owned(), names)));
+    }
+
     /// Returns the patterns of exclusions, masks and keys that match none of these qualified column names.
+    /// A rule that still hides a renamed column counts as matching.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
+        let mut names = names.to_vec();
+        names.extend(
+            self.matches.lock().unwrap_or_else(PoisonError::into_inner).values().flatten().cloned(),
+        );
         let lists = self
             .masks
             .iter()
             .map(|(patterns, _)| patterns)
             .chain([&self.filter.exclude])
             .chain(&self.keys);
-        lists.flat_map(|patterns| patterns.unmatched(names)).collect()
+        lists.flat_map(|patterns| patterns.unmatched(&names)).collect()
     }
 }
 

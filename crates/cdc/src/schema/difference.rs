@@ -22,6 +22,10 @@ pub struct SchemaChange {
     /// For a dropped table, whether another table has already taken its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
+    /// The ids of the columns that were delivered under the table's earlier name, and that a rule
+    /// hides under its new name. A consumer should discard the values that it has of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposed_columns: Vec<String>,
     /// The differences, in the order of the variants of [`SchemaAction`].
     pub actions: Vec<SchemaAction>,
 }
@@ -96,7 +100,9 @@ impl SchemaChange {
             }
             _ => vec![SchemaAction::TableCreated],
         };
-        (!actions.is_empty()).then(|| Self::of(after, actions))
+        let exposed_columns =
+            before.map(|before| exposed_columns(before, after)).unwrap_or_default();
+        (!actions.is_empty()).then(|| Self { exposed_columns, ..Self::of(after, actions) })
     }
 
     pub(super) fn of(after: &TableDescription, actions: Vec<SchemaAction>) -> Self {
@@ -107,6 +113,7 @@ impl SchemaChange {
             columns: after.columns.clone(),
             parents: after.identity.parents.clone(),
             is_displaced: after.identity.is_displaced,
+            exposed_columns: Vec::new(),
             actions,
         }
     }
@@ -137,6 +144,23 @@ impl SchemaChange {
             ..TableDescription::default()
         }
     }
+}
+
+/// Returns the ids of the columns that `before` delivers unchanged, and that an exclusion or a mask
+/// hides in `after` because the table was renamed.
+pub(crate) fn exposed_columns(before: &TableDescription, after: &TableDescription) -> Vec<String> {
+    if before.table == after.table || !is_same_table(before, after) {
+        return Vec::new();
+    }
+    let was_delivered = |id: &String| {
+        before.columns.iter().any(|old| old.id.as_ref() == Some(id))
+            && before.identity.hidden.iter().all(|old| old.id.as_ref() != Some(id))
+    };
+    let hidden = after.identity.hidden.iter().filter(|column| {
+        let suspects = column.suspected.iter();
+        suspects.chain([*column]).any(|cause| !cause.matched.is_empty())
+    });
+    hidden.filter_map(|column| column.id.clone()).filter(was_delivered).collect()
 }
 
 fn is_same_table(before: &TableDescription, after: &TableDescription) -> bool {

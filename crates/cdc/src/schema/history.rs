@@ -3,7 +3,7 @@
 //! Reading the same history again must yield the same versions and changes. A change inside a
 //! transaction is an event, so it affects the event indexes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableIdentity};
@@ -62,6 +62,8 @@ pub struct Resolved {
 pub struct SchemaHistory {
     by_name: HashMap<String, Vec<Arc<TableDescription>>>,
     by_id: HashMap<String, Vec<Arc<TableDescription>>>,
+    /// The ids of the tables that have a version with hidden columns.
+    hiding: BTreeSet<String>,
 }
 
 impl SchemaHistory {
@@ -149,8 +151,25 @@ impl SchemaHistory {
     /// Records that a table was dropped at `at`. The table is found by `id`, or by name if there is
     /// no id. Returns `None` if it has no description or was dropped earlier.
     pub fn drop_table(&mut self, table: &str, id: Option<&str>, at: At<'_>) -> Option<Resolved> {
+        self.end_table(table, id, at, false)
+    }
+
+    /// Records the drop of a table that an online schema change has replaced with a copy. Unlike
+    /// after [`Self::drop_table`], any new column of the copy may be one of the table's hidden columns.
+    pub fn drop_rebuilt(&mut self, table: &str, id: Option<&str>, at: At<'_>) -> Option<Resolved> {
+        self.end_table(table, id, at, true)
+    }
+
+    fn end_table(
+        &mut self,
+        table: &str,
+        id: Option<&str>,
+        at: At<'_>,
+        is_rebuilt: bool,
+    ) -> Option<Resolved> {
         let before = self.previous(table, id, at).filter(|known| !known.identity.is_dropped)?;
-        let mut identity = TableIdentity { is_dropped: true, ..before.identity.clone() };
+        let mut identity =
+            TableIdentity { is_dropped: true, is_rebuilt, ..before.identity.clone() };
         identity.id = identity.id.or_else(|| id.map(str::to_owned));
         identity.is_displaced = self.has_lost_name(&before, at);
         let is_this_drop = |known: &&Arc<TableDescription>| {
@@ -241,13 +260,23 @@ impl SchemaHistory {
         self.by_name.get(table).map_or(&[], Vec::as_slice)
     }
 
-    fn identified(&self, id: Option<&str>) -> &[Arc<TableDescription>] {
+    /// Returns the newest version of each existing table that has or had hidden columns.
+    pub(crate) fn hiding(&self) -> impl Iterator<Item = Arc<TableDescription>> {
+        self.hiding
+            .iter()
+            .filter_map(|id| self.by_id(id))
+            .filter(|known| !known.identity.is_dropped)
+    }
+
+    /// Returns all versions of the table with this id, in no particular order.
+    pub(crate) fn identified(&self, id: Option<&str>) -> &[Arc<TableDescription>] {
         id.and_then(|id| self.by_id.get(id)).map_or(&[], Vec::as_slice)
     }
 
     fn insert(&mut self, description: Arc<TableDescription>) {
         if let Some(id) = &description.identity.id {
             self.by_id.entry(id.clone()).or_default().push(Arc::clone(&description));
+            self.hiding.extend((!description.identity.hidden.is_empty()).then(|| id.clone()));
         }
         self.by_name.entry(description.table.clone()).or_default().push(description);
     }
@@ -302,6 +331,7 @@ fn fits(known: &TableDescription, table: &str, seen: &ObservedColumns) -> bool {
         && (observed.id.is_none() || stored.id == observed.id)
         && stored.parents == observed.parents
         && stored.hidden == observed.hidden
+        && stored.cascades == observed.cascades
         && has_same_names_and_types(&known.columns, &seen.columns)
         && known.columns.iter().zip(&seen.columns).all(same)
 }

@@ -26,3 +26,4 @@ pub const FOLLOW_IDS_KEY: &str = "consumers.follow.ids";
 /// The error code of a gap record that reports that some of a table's changes were skipped, and
 /// that a snapshot replaces them.
 pub const CHANGES_REPLACED: &str = "CHANGES_REPLACED";
+pub(crate) use difference::exposed_columns;

@@ -35,6 +35,8 @@ struct Successor {
 /// table since an earlier position in the binary log.
 #[derive(Debug)]
 pub(crate) struct Outlook {
+    /// The name that the table has now.
+    pub(crate) name: TableName,
     pub(crate) current: DictionaryLookup,
     pub(crate) later: Vec<Alteration>,
 }
@@ -117,7 +119,11 @@ impl Lookahead {
             }
             successor = self.successor(name, &from);
             if successor.as_ref() == Some(&expected) {
-                return Ok(Some(Outlook { current, later: expected.alterations }));
+                return Ok(Some(Outlook {
+                    name: expected.name,
+                    current,
+                    later: expected.alterations,
+                }));
             }
         }
         Ok(None)

@@ -101,6 +101,12 @@ impl<'a> Shape<'a> {
             id: column.id.clone(),
             name: column.name.clone(),
             computed_from: column.inputs.clone(),
+            may_be: column
+                .id
+                .as_ref()
+                .and_then(|id| definition.suspects.get(id))
+                .cloned()
+                .unwrap_or_default(),
             ..ColumnName::default()
         });
         let related = related_tables(name, definition);

@@ -236,27 +236,9 @@ impl Definition {
         }
         let id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
         let Self { columns, key, has_prefix_key, row_end, is_untraced, .. } = self;
-        Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }.linked()
-    }
-
-    /// Returns the names of the columns that could be an excluded or masked column of `prior` under
-    /// a new name (rule R10).
-    ///
-    /// Several columns can qualify. Dropping earlier columns changes the hidden column's position,
-    /// and a rename can give it the name of a dropped column.
-    fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
-        let drops = prior.visible().count().saturating_sub(self.visible().count());
-        let mut suspects = Vec::new();
-        for (index, old) in prior.visible().enumerate() {
-            let is_restricted = old.id.as_ref().is_some_and(|id| prior.restricted.contains(id));
-            if is_restricted && self.position(&old.name).is_none() {
-                let near = self.visible().take(index + 1).skip(index.saturating_sub(drops));
-                suspects.extend(near.map(|column| column.name.clone()));
-            }
-        }
-        // Keys are written to the log, so withholding one would stop the task.
-        suspects.retain(|name| !self.key.contains(name));
-        suspects
+        Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }
+            .linked()
+            .suspecting(&suspects)
     }
 
     /// Resolves the `inputs` of each generated column from column names to column ids. Words that

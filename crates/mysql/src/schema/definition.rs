@@ -297,6 +297,10 @@ pub struct Definition {
     /// The ids of the columns that the connector's settings exclude or mask.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) restricted: Vec<String>,
+    /// For each column that may be an excluded or masked column under another name, the ids that the
+    /// hidden column may have had. The keys are column ids.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub(crate) suspects: std::collections::BTreeMap<String, Vec<String>>,
     /// The name that this table had before another table replaced it. Column exclusions and masks
     /// for that name still apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@ mod conversion;
 mod definition;
 mod layout;
 mod logical;
+mod suspects;
 
 pub(crate) use definition::{Column, Definition, Kind, ROW_HASH};
 pub(crate) use layout::{Image, Layout};

@@ -7,11 +7,11 @@ use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 
 use super::stale::Stale;
-use super::{Known, Tracker};
+use super::{Known, Tracker, Vantage};
 use crate::binlog::event::Event;
 use crate::error::Result;
 use crate::name::TableName;
-use crate::offset::Location;
+use crate::offset::{Location, Start};
 use crate::output::{Ddl, Described, Open, Shape, SourceBlock, Table};
 use crate::schema::Definition;
 use crate::source::Context;
@@ -189,13 +189,14 @@ impl Tracker {
     /// Marks a table as stale if a settings change has revealed a column that was excluded or
     /// masked. The result must be stored before the tables are described, because a new description
     /// no longer shows that the column was hidden.
-    pub(super) async fn review_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
+    pub(super) async fn review_all(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
+        let location = &vantage.location;
         for (name, known) in cx.state.tables().clone() {
             let Some(definition) = known.traced() else { continue };
             let shape = self.shape_at(cx, location, &name, definition);
             self.review(cx, &name, &shape, location)?;
             let revealed = shape.followed.revealed;
-            if !revealed.is_empty() && !known.is_listed_as(&self.catalog.listed(&name).await?) {
+            if !revealed.is_empty() && !self.is_final(&name, &known, &vantage.start).await? {
                 let columns = definition.visible().filter(|column| revealed.contains(&column.name));
                 let mut definition = definition.clone();
                 definition.withheld.extend(columns.filter_map(|column| column.id.clone()));
@@ -205,21 +206,31 @@ impl Tracker {
         Ok(())
     }
 
-    /// Stops hiding the columns in `Definition::withheld` once the table's stored definition
-    /// matches its entry in the data dictionary.
+    /// Stops hiding the columns in `Definition::withheld` once no DDL of the table follows `start`.
     pub(super) async fn release_withheld(
         &mut self,
         cx: &mut Context,
         name: &TableName,
+        start: &Start,
     ) -> Result<()> {
         let Some(known) = cx.state.tables().get(name) else { return Ok(()) };
         if let Some(definition) = known.definition().filter(|table| !table.withheld.is_empty())
             && let released = Known::of(Definition { withheld: Vec::new(), ..definition.clone() })
-            && released.is_listed_as(&self.catalog.listed(name).await?)
+            && self.is_final(name, &released, start).await?
         {
             self.store(cx, name, Some(released));
         }
         Ok(())
+    }
+
+    /// Returns true if `known` is the table's present definition, and no statement after `start` alters,
+    /// renames or drops the table. The dictionary alone cannot show that, because a later table or
+    /// column can have the same name.
+    async fn is_final(&mut self, name: &TableName, known: &Known, start: &Start) -> Result<bool> {
+        let outlook = self.catalog.outlook(name, start).await?;
+        Ok(outlook.is_some_and(|found| {
+            found.name == *name && found.later.is_empty() && known.is_listed_as(&found.current)
+        }))
     }
 
     fn shape_at<'a>(

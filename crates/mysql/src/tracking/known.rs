@@ -98,7 +98,7 @@ impl Known {
             Some(Outlook { current: DictionaryLookup::Sequence, .. }) => {
                 return proved(Self::Sequence);
             }
-            Some(Outlook { current: DictionaryLookup::Table(current), later }) => {
+            Some(Outlook { current: DictionaryLookup::Table(current), later, .. }) => {
                 (Some(current), &later[..])
             }
             _ => (None, &[][..]),
@@ -147,7 +147,9 @@ impl Known {
         let Settled { known, .. } = Self::settle(self.traced().cloned(), own, outlook, origin);
         match (self.traced(), known.traced()) {
             _ if known == *self => Drift::None,
-            (Some(own), Some(new)) if !is_equivalent(own, new) => Drift::Altered(known),
+            (Some(own), Some(new)) if !is_equivalent(own, new) => {
+                Drift::Altered(Self::of(new.clone().doubting_types(own, origin)))
+            }
             (None, None) => Drift::None,
             _ => Drift::Refined(known),
         }

@@ -111,7 +111,7 @@ impl Tracker {
         if cx.offset.is_first {
             self.empty_missing_tables(cx, vantage).await?;
         }
-        self.review_all(cx, &vantage.location).await
+        self.review_all(cx, vantage).await
     }
 
     /// Compares all tables with the dictionary, after the stream has caught up.
@@ -197,7 +197,7 @@ impl Tracker {
         let (outlook, origin) =
             (self.catalog.outlook(name, &vantage.start).await?, vantage.id_origin(cx, name));
         let mut earlier = None;
-        if let Some(Outlook { current: DictionaryLookup::Table(current), later }) = &outlook {
+        if let Some(Outlook { current: DictionaryLookup::Table(current), later, .. }) = &outlook {
             // After a move backwards, the stored ids are those of the present columns.
             earlier = prior.refined(&[], current).and_then(|current| current.before(later));
         }
@@ -236,7 +236,7 @@ impl Tracker {
             };
         };
         if known.is_listed_as(&self.catalog.listed(name).await?) {
-            return self.release_withheld(cx, name).await;
+            return self.release_withheld(cx, name, &vantage.start).await;
         }
         let outlook = self.catalog.outlook(name, &vantage.start).await?;
         let stale = |cx: &Context, reason| Stale::changed(cx, name, &vantage.location, reason);
@@ -244,7 +244,7 @@ impl Tracker {
             Drift::None => return Ok(()),
             Drift::Refined(new) => {
                 self.store(cx, name, Some(new));
-                return self.release_withheld(cx, name).await;
+                return self.release_withheld(cx, name, &vantage.start).await;
             }
             Drift::Gone if vantage.is_current => {
                 return self.vacate(cx, name, Some(stale(cx, GONE)));
@@ -254,7 +254,7 @@ impl Tracker {
             Drift::Altered(_) if !vantage.is_current => UNLOGGED,
             Drift::Altered(new) => {
                 self.store(cx, name, Some(new));
-                self.release_withheld(cx, name).await?;
+                self.release_withheld(cx, name, &vantage.start).await?;
                 UNLOGGED
             }
         };

@@ -112,7 +112,8 @@ impl Tracker {
         let old = cx.state.tables().get(name).cloned();
         let is_delivered = cx.output.history.knows(&name.to_string());
         if let Some(old) = old.as_ref().and_then(Known::definition).filter(|_| ends_occupant)
-            && let Some(change) = self.describe_drop(cx, statement.open, name, old)
+            && let Some(change) =
+                self.describe_drop(cx, statement.open, name, old, change.is_renamed())
         {
             let (table, ddl) =
                 (Table::without_columns(cx, name)?, Ddl { logged: None, change: Some(&change) });
@@ -135,7 +136,7 @@ impl Tracker {
         }
         self.disturb(name);
         self.store(cx, name, Some(settled.known.clone()));
-        self.release_withheld(cx, name).await?;
+        self.release_withheld(cx, name, &Start::File(statement.open.end.clone(), None)).await?;
         cx.warnings.clear(code::TABLE_CHANGED, name);
         let known = cx.state.tables().get(name).cloned().unwrap_or(Known::Unknown);
         self.announce(cx, statement, change, &known)?;
@@ -248,7 +249,8 @@ impl Tracker {
         }
         self.store(cx, name, None);
         let dropped = old.definition().filter(|_| change.fate == Fate::Dropped);
-        let change = dropped.and_then(|table| self.describe_drop(cx, statement.open, name, table));
+        let change =
+            dropped.and_then(|table| self.describe_drop(cx, statement.open, name, table, false));
         if change.is_some() || !is_withheld(cx, name) {
             let Statement { open, event, text, has_values } = statement;
             // The text may quote a value of a column that is hidden under the table's new name.
@@ -264,16 +266,23 @@ impl Tracker {
     }
 
     /// Writes a final description that marks a table as dropped, and returns the schema change.
-    /// Returns `None` if the table was never described.
+    /// Returns `None` if the table was never described. `is_rebuilt` is true if an online schema
+    /// change has replaced the table.
     fn describe_drop(
         &self,
         cx: &mut Context,
         open: &Open,
         name: &TableName,
         table: &Definition,
+        is_rebuilt: bool,
     ) -> Option<SchemaChange> {
         let at = (&*self.era.position(open.position()), open.index);
-        let resolved = cx.output.history.drop_table(&name.to_string(), table.id.as_deref(), at)?;
+        let (history, name, id) = (&mut cx.output.history, name.to_string(), table.id.as_deref());
+        let resolved = if is_rebuilt {
+            history.drop_rebuilt(&name, id, at)
+        } else {
+            history.drop_table(&name, id, at)
+        }?;
         if resolved.fresh {
             cx.output.description(&resolved.description, open.after(open.index));
         }
@@ -350,15 +359,7 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
         return Predecessor { ends_occupant: !cx.shared().is_per_table, ..Predecessor::default() };
     };
     // An online rebuild retires the table under a name whose later drop is not captured.
-    // A table with hidden columns is not ended, so that they stay hidden wherever the rebuild moves them.
-    let hides = cx
-        .output
-        .history
-        .newest(&change.name.to_string())
-        .as_deref()
-        .is_some_and(has_hidden_columns);
     let ends_occupant = follows_ids
-        && !hides
         && plan
             .successor(&change.name)
             .is_some_and(|to| filter.is_work_table(to) && !filter.matches(to));

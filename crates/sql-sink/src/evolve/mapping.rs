@@ -158,6 +158,12 @@ impl Mapping {
         self.columns.iter().find(|column| column.id() == Some(id))
     }
 
+    /// Returns the target column of the source column `id`, if the change records contain it.
+    pub(crate) fn delivered_column(&self, id: &str) -> Option<&MappedColumn> {
+        let is_delivered = |source: &SourceColumn| source.state == ColumnState::Delivered;
+        self.column(id).filter(|column| column.holds.as_ref().is_some_and(is_delivered))
+    }
+
     /// Returns the id and the actual target name of the source column called `name`. Only columns
     /// that the change records currently contain are searched.
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {

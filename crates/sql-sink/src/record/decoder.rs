@@ -7,15 +7,15 @@ use std::sync::Arc;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
-    ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER,
-    SchemaAndValue, SinkContext, SinkRecord, Value,
+    ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER, OLD_KEY_HEADER,
+    STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value,
 };
 
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
 use super::trail::{self, TrailReader};
-use super::{Change, Event};
+use super::{Change, Event, ParentChange};
 use crate::error::{Result, unreadable};
 use crate::settings::{Settings, WriteMode};
 
@@ -26,6 +26,8 @@ pub(crate) struct Decoded {
     /// Whether the record comes from a trail: a topic that has whole source transactions in order.
     pub(crate) is_trail: bool,
     pub(crate) is_delete: bool,
+    /// Set if the change ran foreign key actions that the source did not log.
+    pub(crate) parent_change: Option<Box<ParentChange>>,
 }
 
 /// A decoder that converts a sink task's records into row changes. It reads both Highwater's own
@@ -74,12 +76,17 @@ impl Decoder {
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
         let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));
+        let mut parent_change = None;
+        if shape.cascades.is_some() && header(original, NO_CASCADE_HEADER).is_none() {
+            parent_change = ParentChange::of(&event, header(original, NEW_KEY_HEADER).is_some());
+        }
         let change = action(settings, event, original, commit_time_us)?.map(|action| Change {
             shape,
             action,
             is_partial,
         });
-        Ok(Decoded { change, is_trail, is_delete })
+        let parent_change = parent_change.filter(|_| change.is_some());
+        Ok(Decoded { change, is_trail, is_delete, parent_change })
     }
 
     async fn own(

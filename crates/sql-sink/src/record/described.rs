@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
-use highwater_connector::TableDescription;
+use highwater_connector::{Cascade, Column, ConnectorError, TableDescription, TableIdentity};
 
 use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
 use super::naming::SourceNames;
 use super::shape::Fields;
-use super::{Provenance, Shape};
+use super::{Cascades, ForeignKey, Provenance, Shape};
 use crate::error::{Result, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType};
@@ -40,7 +40,59 @@ impl Described<'_> {
     }
 
     pub(super) fn shape(&self, description: &TableDescription) -> Result<Arc<Shape>> {
-        Shape::new(self.settings, self.topic, self.fields(description)?)
+        let shape = Shape::new(self.settings, self.topic, self.fields(description)?)?;
+        let cascades = self.cascades(description);
+        Ok(if cascades.is_some() {
+            shape.modified(|shape| shape.cascades = cascades)
+        } else {
+            shape
+        })
+    }
+
+    /// Returns the foreign keys with unlogged actions that a description lists, if it has any.
+    fn cascades(&self, description: &TableDescription) -> Option<Arc<Cascades>> {
+        let TableIdentity { id, cascades, .. } = &description.identity;
+        let table_id = id.clone().filter(|_| !cascades.is_empty())?;
+        let server = self.source.name.as_deref().unwrap_or_default();
+        let identity = Identity::of(description, server, &self.generation, self.is_trail)?;
+        let key = |source: &Cascade| {
+            let child = self.of_table(&source.table).bare_shape().ok()?;
+            let mapping_id = identity.scoped(&source.table_id);
+            Some(ForeignKey { source: source.clone(), mapping_id, child })
+        };
+        Some(Arc::new(Cascades { table_id, keys: cascades.iter().filter_map(key).collect() }))
+    }
+
+    /// Rejects a description in which a column that a field list left out has a name that the list
+    /// selects. `all` has the descriptions of the same source.
+    ///
+    /// Per-table topics need this check, because they have no `ddl` records.
+    pub(super) fn check_earlier_names<'d>(
+        &self,
+        description: &TableDescription,
+        all: impl Iterator<Item = &'d TableDescription>,
+    ) -> Result<()> {
+        let own = &description.identity;
+        let is_earlier = |other: &&TableDescription| {
+            own.id.is_some()
+                && other.identity.id == own.id
+                && other.identity.revision < own.revision
+        };
+        for earlier in all.filter(is_earlier) {
+            let prefix = self.topic.strip_suffix(description.table.as_str());
+            let topic =
+                prefix.map_or(self.topic.to_owned(), |prefix| prefix.to_owned() + &earlier.table);
+            let left_out = |old: &&Column| {
+                old.id.is_some() && !old.key && !self.settings.writes(&topic, &old.name)
+            };
+            for old in earlier.columns.iter().filter(left_out) {
+                let new = description.columns.iter().find(|new| new.id == old.id && !new.key);
+                if let Some(new) = new.filter(|new| self.settings.writes(self.topic, &new.name)) {
+                    return Err(one_name_listed(&description.table, &old.name, &new.name));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the table's shape after the schema change in a `ddl` record.
@@ -73,12 +125,7 @@ impl Described<'_> {
             if !is_key
                 && self.settings.writes(self.topic, from) != self.settings.writes(self.topic, to)
             {
-                let what = format!(
-                    "the source has renamed column {from} of {} to {to}, and a field list has only one of the names",
-                    change.table
-                );
-                let remedy = "put both names into field.exclude.list or field.include.list";
-                return Err(stop(code::TABLE, what, remedy));
+                return Err(one_name_listed(&change.table, from, to));
             }
         }
         Ok(())
@@ -180,6 +227,19 @@ impl Described<'_> {
             Membership::Bounds | Membership::Listed => shape,
         }))
     }
+}
+
+/// Returns the error for a renamed column that a field list selects under only one of its names.
+fn one_name_listed(table: &str, from: &str, to: &str) -> ConnectorError {
+    let what = match from == to {
+        true => format!(
+            "the source has renamed a table to {table}, and a field list has column {to} for only one of its topics"
+        ),
+        false => format!(
+            "the source has renamed column {from} of {table} to {to}, and a field list has only one of the names"
+        ),
+    };
+    stop(code::TABLE, what, "put both names into field.exclude.list or field.include.list")
 }
 
 fn column_type(origin: Option<Origin>, source_type: &str, json_type: &str) -> ColumnType {

@@ -36,6 +36,9 @@ pub(crate) struct Identity {
     /// The ids of the columns that the source connector is configured to exclude. A table
     /// description can still list them.
     pub(crate) excluded: Vec<String>,
+    /// The ids of the columns whose values the target must discard, because a rule hides them under
+    /// the table's new name. Set only in a `ddl` record.
+    pub(crate) exposed: Vec<String>,
     pub(crate) is_dropped: bool,
     /// The id of the source table that previously had this table's name. Set only if a `ddl` record
     /// reports the replacement.
@@ -102,6 +105,7 @@ impl Identity {
     /// Records the details of a `ddl` record's schema change: detached partitions, a renamed
     /// partitioned table, a replaced table and excluded columns.
     pub(super) fn add_change(&mut self, change: &SchemaChange) {
+        self.exposed.clone_from(&change.exposed_columns);
         let is_detached =
             |action: &SchemaAction| matches!(action, SchemaAction::PartitionDetached { .. });
         let is_partition = !change.parents.is_empty() || change.actions.iter().any(is_detached);

@@ -4,6 +4,7 @@
 //! Connect values. Both produce an [`Event`], which `action` interprets under the write mode.
 
 mod action;
+mod cascade;
 mod connect;
 mod connect_value;
 mod decoder;
@@ -18,6 +19,7 @@ mod trail;
 
 use std::sync::Arc;
 
+pub(crate) use cascade::{Cascades, ForeignKey, ParentChange};
 pub(crate) use decoder::{Decoded, Decoder, key_change};
 pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
 pub(crate) use naming::{NameFormat, TableName};

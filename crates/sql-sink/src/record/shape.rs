@@ -62,6 +62,8 @@ pub(crate) struct Shape {
     /// may hold a value of any type.
     pub(crate) is_described: bool,
     pub(crate) identity: Option<Identity>,
+    /// The foreign keys whose actions the source does not log for changes of this table.
+    pub(super) cascades: Option<Arc<super::Cascades>>,
     pub(super) source_names: SourceNames,
     /// The indexes of the record's key columns, which differ from `key` in a history table.
     pub(super) record_key: Vec<usize>,
@@ -147,6 +149,7 @@ impl Shape {
             is_complete,
             is_described,
             identity,
+            cascades: None,
             source_names: source,
             record_key,
             fields,

@@ -139,7 +139,12 @@ impl TrailReader {
             *known = all.into_iter().map(|description| (description.key(), description)).collect();
         }
         match known.get(&key) {
-            Some(description) => described.shape(description),
+            Some(description) => {
+                if described.has_rows && !described.is_trail {
+                    described.check_earlier_names(description, known.values())?;
+                }
+                described.shape(description)
+            }
             None if described.has_rows => Err(unreadable(format!(
                 "topic {topic} does not describe version {} of {table}",
                 key.version

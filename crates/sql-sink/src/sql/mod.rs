@@ -5,6 +5,7 @@
 //! statement only through the functions of this module, or as parameters.
 
 mod batch;
+mod cascade;
 mod mysql;
 mod postgres;
 mod snapshot;
@@ -12,6 +13,7 @@ mod table;
 mod value_list;
 
 pub(crate) use batch::{Step, Verb, steps};
+pub(crate) use cascade::{ChildRows, KeyValues};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,

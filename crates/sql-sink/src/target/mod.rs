@@ -3,6 +3,7 @@
 mod checkpoint;
 mod cleanup;
 mod copy_state;
+mod foreign_keys;
 mod mappings;
 mod mysql;
 mod postgres;

@@ -244,7 +244,7 @@ impl Applier {
                 let tables = entries.iter().filter_map(Entry::action).map(|(binding, _)| binding);
                 self.clear(&tables.collect::<Vec<_>>()).await
             }
-            _ => self.write_rows(entries).await,
+            _ => self.write_with_actions(entries).await,
         }
     }
 

@@ -101,6 +101,7 @@ impl Applier {
     /// same name.
     async fn report_replacement(&mut self, mapping: &mut Mapping) -> Result<()> {
         (mapping.marker, mapping.is_created, mapping.columns) = (None, false, Vec::new());
+        self.forget_descriptions();
         // A mapping without a generation has only taken over the table, and has written nothing.
         if !mapping.generation.is_empty() {
             self.note_copy(mapping, CopyEvent::Missing).await?;

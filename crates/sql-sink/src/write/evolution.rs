@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
 
 use super::apply::Applier;
 use crate::error::{Result, code, retry};
@@ -223,10 +223,15 @@ impl Applier {
                 false => planner.next_step(&mut mapping)?,
             };
             // A change that somebody has made already also waits, or a replay would undo it.
-            if mode == Mode::Probe && (step.is_some() || mapping.contradicts(&applied)) {
+            let discards = !identity.exposed.is_empty() && self.follows_tables(identity);
+            if mode == Mode::Probe && (step.is_some() || discards || mapping.contradicts(&applied))
+            {
                 return Ok(Placement::Due);
             }
             let Some(step) = step else {
+                if discards {
+                    self.discard_exposed(&planner, &mut mapping).await?;
+                }
                 return Ok(mapped(subject, mapping, is_passive));
             };
             self.store(&mapping).await?;
@@ -235,6 +240,29 @@ impl Applier {
             table = self.target.described(&mapping.table).await?;
         }
         Err(not_settled(shape))
+    }
+
+    /// Sets to NULL the columns whose values were delivered before a rename brought them under an
+    /// exclusion or a mask (rule R10). Only a snapshot can supply the masked values.
+    async fn discard_exposed(
+        &mut self,
+        planner: &Planner<'_>,
+        mapping: &mut Mapping,
+    ) -> Result<()> {
+        for id in &planner.identity.exposed {
+            let name = mapping.column(id).map(|column| &column.name);
+            let column = name.and_then(|name| planner.table.column(self.settings.engine(), name));
+            let Some(column) = column.filter(|column| !column.is_generated) else { continue };
+            let relax = (!column.is_nullable).then(|| Step::Relax { name: column.name.clone() });
+            for step in relax.into_iter().chain([Step::Clear { name: column.name.clone() }]) {
+                let sql = step.sql(planner);
+                if let Err(error) = self.alter(&sql).await {
+                    return Err(self.not_altered(error, &sql));
+                }
+            }
+            mapping.unfilled.extend(planner.shape.column_by_id(id).map(|_| id.clone()));
+        }
+        Ok(())
     }
 
     async fn run_step(
@@ -283,7 +311,7 @@ impl Applier {
             }
             Step::AddKey { .. } | Step::Retype { .. }
                 if is_about_values && planner.identity.is_trail => {}
-            _ => return Err(self.not_altered(error, &sql)),
+            _ => return Err(self.step_refused(planner, step, error, &sql).await),
         }
         mapping.unfilled.push(mapping.id.clone());
         self.store(mapping).await?;
@@ -296,11 +324,38 @@ impl Applier {
         };
         for sql in statements {
             if let Err(error) = self.alter(&sql).await {
-                return Err(self.not_altered(error, &sql));
+                return Err(self.step_refused(planner, step, error, &sql).await);
             }
         }
         step.record(mapping);
         Ok(())
+    }
+
+    /// Returns the error for the statement `sql` of a step that the target rejected. If foreign keys use
+    /// the step's columns, the remedy drops them, because the statement would fail for anybody.
+    async fn step_refused(
+        &mut self,
+        planner: &Planner<'_>,
+        step: &Step,
+        error: ConnectorError,
+        sql: &str,
+    ) -> ConnectorError {
+        let (mut error, table) = (self.not_altered(error, sql), planner.table);
+        let columns = match (step, &table.primary_key) {
+            _ if error.retry == Retry::Backoff || !table.is_linked => return error,
+            (Step::Retype { name, .. } | Step::Drop { name }, _) => std::slice::from_ref(name),
+            (Step::DropKey, Some((_, key))) => key,
+            _ => return error,
+        };
+        let removals =
+            self.target.foreign_key_removals(&table.name, columns).await.unwrap_or_default();
+        if !removals.is_empty() {
+            error.remedy = format!(
+                "drop the foreign keys that use the column: {}, then run highwater connector restart {CONNECTOR_NAME}",
+                removals.join("; ")
+            );
+        }
+        error
     }
 
     /// Removes all rows of a table.

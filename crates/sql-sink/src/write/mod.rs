@@ -6,6 +6,7 @@
 //! schema changes. Any failure ends the run, and the next run starts from the checkpoints.
 
 mod apply;
+mod cascade;
 mod copies;
 mod evolution;
 mod key_change;
@@ -31,6 +32,8 @@ struct Entry {
     record: LogRecord,
     hw: Option<Hw>,
     change: Option<Change>,
+    /// Set if the change ran foreign key actions that the source did not log.
+    parent_change: Option<Box<crate::record::ParentChange>>,
     /// The change's target table. The writer sets it once the table exists.
     binding: Option<Arc<Binding>>,
     /// The change's table and columns, with their target names. Set only if the target table does
@@ -59,6 +62,7 @@ impl Entry {
             hw,
             change,
             binding,
+            parent_change: None,
             absent: None,
             problem,
             is_boundary: false,

@@ -64,7 +64,9 @@ impl Applier {
         mode: Mode,
         is_open: bool,
     ) -> Result<Destination> {
-        if let Some(binding) = self.tables.bindings.get(&change.shape.id) {
+        // A snapshot must find out first whether somebody has replaced the table that it refills.
+        let cached = self.tables.bindings.get(&change.shape.id);
+        if let Some(binding) = cached.filter(|_| change.action != Action::SnapshotBegin) {
             return Ok(Destination::Table(Arc::clone(binding)));
         }
         let (engine, action) = (self.settings.engine(), &change.action);
@@ -119,6 +121,16 @@ impl Applier {
         let binding = Arc::new(binding);
         self.tables.bindings.insert(change.shape.id, Arc::clone(&binding));
         Ok(Destination::Table(binding))
+    }
+
+    /// Returns the definition of a target table, or `None` if the table does not exist.
+    pub(super) async fn cached_table(&mut self, name: &TableName) -> Result<Option<Arc<Table>>> {
+        if !self.tables.has(name)
+            && let Some(table) = self.target.describe(name).await?
+        {
+            self.tables.described.insert(name.clone(), Arc::new(table));
+        }
+        Ok(self.tables.described.get(name).cloned())
     }
 
     /// Checks that an existing target table is not the source table itself, and fails if it is.

@@ -168,6 +168,7 @@ impl SqlSinkTask {
             *open += usize::from(state.is_open);
             let key_change = key_change(record, hw.as_ref());
             entry = Entry { key_change, hw, change: decoded.change, problem, ..entry };
+            entry.parent_change = decoded.parent_change;
         }
         let is_held = entry.key_change.is_some() && decoded.is_delete || is_echo && held.is_some();
         *held = is_held.then(|| (original.from.clone(), false));

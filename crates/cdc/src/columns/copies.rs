@@ -1,0 +1,132 @@
+//! Recognizes tables that are copies of a table with hidden columns (rule R10).
+//!
+//! A migration often creates a copy, fills it and then gives it the original's name. No log proves
+//! that a table is such a copy, so its name and columns are the only evidence.
+
+use highwater_connector::{HiddenColumn, TableDescription, TableIdentity, name_parts};
+
+use super::{ColumnRules, SourceTable};
+use crate::schema::{SchemaHistory, exposed_columns};
+
+/// The prefixes and suffixes that mark a table as a temporary copy of another.
+const AFFIXES: [&str; 7] = ["new", "tmp", "temp", "copy", "shadow", "rebuild", "alembic_tmp"];
+
+/// Returns the qualified names of the tables that `name` may be a temporary copy of, such as
+/// `shop.orders` for `shop.orders_new`.
+pub(super) fn originals(name: &str) -> Vec<String> {
+    let Some((schema, table)) = name.rsplit_once('.') else { return Vec::new() };
+    let table = table.trim_matches('_');
+    let without = |affix: &str| {
+        let is_affix = |part: &str| part.eq_ignore_ascii_case(affix);
+        let prefixed = table.split_at_checked(affix.len()).filter(|(start, _)| is_affix(start));
+        let suffixed = table.split_at_checked(table.len().saturating_sub(affix.len()));
+        let suffixed = suffixed.filter(|(_, end)| is_affix(end));
+        [
+            prefixed.and_then(|(_, rest)| rest.strip_prefix('_')),
+            suffixed.and_then(|(rest, _)| rest.strip_suffix('_')),
+        ]
+    };
+    let stems = AFFIXES.into_iter().flat_map(without).flatten();
+    stems.map(|stem| format!("{schema}.{}", stem.trim_matches('_'))).collect()
+}
+
+/// Returns true if a rule hides `column` under the name of a table that `table` is named after.
+pub(super) fn is_named_after_match(table: &SourceTable<'_>, column: &HiddenColumn) -> bool {
+    let originals = table.names.first().map(|name| originals(name)).unwrap_or_default();
+    let mut tables = column.matched.iter().map(|name| &name.table);
+    tables.any(|matched| originals.iter().any(|name| name.eq_ignore_ascii_case(matched)))
+}
+
+/// Returns true if the table name `copy` is `original` with a prefix or a suffix, such as `orders_v2`.
+/// Schemas are ignored.
+fn extends_name(copy: &str, original: &str) -> bool {
+    let [copy, original] =
+        [copy, original].map(|name| name_parts(name).pop().unwrap_or_default().to_lowercase());
+    let is_separator = |letter: char| !letter.is_alphabetic();
+    copy.strip_prefix(&original).is_some_and(|rest| rest.starts_with(is_separator))
+        || copy.strip_suffix(&original).is_some_and(|rest| rest.ends_with(is_separator))
+}
+
+impl ColumnRules {
+    /// Returns a warning for each delivered column of `table` that is hidden in a similar table. A
+    /// table is similar if `table` extends its name and has all of its columns.
+    pub(super) fn lookalike_warnings(
+        &self,
+        history: &SchemaHistory,
+        table: &SourceTable<'_>,
+        hidden: &[HiddenColumn],
+    ) -> Vec<String> {
+        let has = |name: &str| table.columns.iter().any(|own| own.name.eq_ignore_ascii_case(name));
+        let is_delivered =
+            |name: &str| has(name) && hidden.iter().all(|own| !own.name.eq_ignore_ascii_case(name));
+        let is_secret = |column: &&HiddenColumn| {
+            column.matched.iter().any(|name| self.is_secret(&name.to_string()))
+        };
+        let mut warnings = Vec::new();
+        for other in history.hiding().filter(|other| other.identity.id != table.identity.id) {
+            if !other.columns.iter().all(|column| has(&column.name))
+                || !extends_name(table.table, &other.table)
+            {
+                continue;
+            }
+            let secrets = other.identity.hidden.iter().filter(is_secret);
+            warnings.extend(secrets.filter(|column| is_delivered(&column.name)).map(|column| {
+                let name = format!("{}.{}", table.table, column.name);
+                format!(
+                    "column {name} is delivered, although its table resembles {}, where that column is \
+                     hidden; if the table is a copy, add {name} to the exclusion or mask",
+                    other.table
+                )
+            }));
+        }
+        warnings
+    }
+}
+
+/// A hidden column whose values were delivered before its table was renamed.
+pub(super) struct Exposed {
+    /// The qualified name under which the values were delivered, as rules match it.
+    pub(super) name: String,
+    /// The column's present name.
+    column: String,
+}
+
+impl Exposed {
+    pub(super) fn warning(&self, table: &str) -> String {
+        let Self { name, column } = self;
+        format!(
+            "column {table}.{column} is hidden, but was delivered as {name} before its table was renamed, so \
+             the log and its consumers may have its values; to cover the next copy and end this warning, add \
+             {name} to the exclusion or mask"
+        )
+    }
+}
+
+/// Returns the columns in `hidden` that became hidden through a rename of their table, now or in an
+/// earlier version. `own` is the table's description in force.
+pub(super) fn exposed(
+    history: &SchemaHistory,
+    table: &SourceTable<'_>,
+    own: Option<&TableDescription>,
+    hidden: &[HiddenColumn],
+) -> Vec<Exposed> {
+    let Some(own) = own.filter(|_| !hidden.is_empty()) else { return Vec::new() };
+    let identity = TableIdentity { hidden: hidden.to_vec(), ..table.identity.clone() };
+    let now = TableDescription { table: table.table.to_owned(), identity, ..Default::default() };
+    let stored = history.identified(own.identity.id.as_deref()).iter().map(|known| &**known);
+    let mut versions: Vec<_> =
+        stored.filter(|known| known.identity.revision <= own.identity.revision).collect();
+    versions.sort_by_key(|known| known.identity.revision);
+    versions.push(&now);
+    let mut found = Vec::new();
+    for (before, after) in versions.iter().zip(&versions[1..]) {
+        let exposed = |id: String| {
+            let old = before.columns.iter().find(|old| old.id.as_ref() == Some(&id))?;
+            let column = hidden.iter().find(|new| new.id == old.id)?.name.clone();
+            let name = format!("{}.{}", name_parts(&before.table).join("."), old.name);
+            Some(Exposed { name, column })
+        };
+        found.extend(exposed_columns(before, after).into_iter().filter_map(exposed));
+    }
+    found
+}

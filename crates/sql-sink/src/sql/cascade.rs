@@ -1,0 +1,113 @@
+//! Writes the statements that repeat a source's foreign key action on a child table.
+
+use super::{Column, Table, join, typed_literal};
+use crate::record::DELETED;
+use crate::types::{Engine, SqlType};
+
+/// The values of a foreign key's columns in one row, as text in the target's syntax.
+pub(crate) type KeyValues = Vec<String>;
+
+/// A target table, and its columns that refer to a parent table.
+pub(crate) struct ChildRows<'a> {
+    pub(crate) engine: Engine,
+    pub(crate) table: &'a Table,
+    pub(crate) columns: Vec<&'a Column>,
+    /// Whether deleted rows stay in the table, marked in the column [`DELETED`].
+    pub(crate) is_soft: bool,
+}
+
+impl ChildRows<'_> {
+    /// Returns the statement that deletes the rows which refer to one of `parents`.
+    pub(crate) fn delete(&self, parents: &[KeyValues]) -> String {
+        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        match self.is_soft {
+            true => format!(
+                "UPDATE {rows} SET {} = TRUE WHERE {condition}",
+                self.engine.quoted(DELETED)
+            ),
+            false => format!("DELETE FROM {rows} WHERE {condition}"),
+        }
+    }
+
+    /// Returns the statement that stores `values` in the referring columns. `None` is NULL.
+    pub(crate) fn set(&self, parents: &[KeyValues], values: &[Option<String>]) -> String {
+        let assignments = join(self.columns.iter().zip(values), ", ", |(column, value)| {
+            let value = value.as_ref().map(|text| typed_literal(self.engine, column, text));
+            format!("{} = {}", self.quoted(column), value.as_deref().unwrap_or("NULL"))
+        });
+        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        format!("UPDATE {rows} SET {assignments} WHERE {condition}")
+    }
+
+    /// Returns the query for up to `limit` distinct values of the columns `wanted` in the rows that
+    /// refer to one of `parents`. Rows with a NULL in these columns are left out.
+    pub(crate) fn select(&self, parents: &[KeyValues], wanted: &[&Column], limit: usize) -> String {
+        let list = join(wanted, ", ", |column| match (self.engine, column.kind) {
+            (Engine::MySql, SqlType::Binary(_)) => {
+                format!("CONCAT('\\x', HEX({}))", self.quoted(column))
+            }
+            (Engine::MySql, SqlType::Bits(_)) => format!("BIN({})", self.quoted(column)),
+            _ => self.quoted(column),
+        });
+        let present =
+            join(wanted, "", |column| format!(" AND {} IS NOT NULL", self.quoted(column)));
+        let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
+        format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
+    }
+
+    /// Returns true if a referring column is text that the target may compare more strictly than the
+    /// source does.
+    pub(crate) fn has_strict_text(&self) -> bool {
+        self.columns.iter().any(|column| {
+            is_text(column) && (self.engine == Engine::Postgres || column.detail.contains("_bin"))
+        })
+    }
+
+    /// Returns the query for a row that refers to one of `parents` if case and trailing spaces are
+    /// ignored, and that has none of the values in `exact`.
+    pub(crate) fn near_match(&self, parents: &[KeyValues], exact: &[KeyValues]) -> String {
+        let loose = self.any_of(parents, |column, sql| match is_text(column) {
+            true => format!("lower(rtrim({sql}))"),
+            false => sql,
+        });
+        let condition = self.live(&format!("{loose} AND NOT {}", self.refer_to(exact)));
+        format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", self.table.rows(self.engine))
+    }
+
+    fn refer_to(&self, parents: &[KeyValues]) -> String {
+        self.any_of(parents, |_, sql| sql)
+    }
+
+    /// Returns the condition that the referring columns equal one of `parents`. `form` is applied to
+    /// both sides of each comparison.
+    fn any_of(&self, parents: &[KeyValues], form: impl Fn(&Column, String) -> String) -> String {
+        let name = |column: &Column| form(column, self.quoted(column));
+        let value =
+            |column: &Column, text: &str| form(column, typed_literal(self.engine, column, text));
+        if let [column] = self.columns[..] {
+            let list = join(parents.iter().flatten(), ", ", |text| value(column, text));
+            return format!("({} IN ({list}))", name(column));
+        }
+        let rows = join(parents, " OR ", |values| {
+            join(self.columns.iter().zip(values), " AND ", |(column, text)| {
+                format!("{} = {}", name(column), value(column, text))
+            })
+        });
+        format!("({rows})")
+    }
+
+    fn live(&self, condition: &str) -> String {
+        match self.is_soft {
+            true => format!("{condition} AND {} IS NOT TRUE", self.engine.quoted(DELETED)),
+            false => condition.to_owned(),
+        }
+    }
+
+    fn quoted(&self, column: &Column) -> String {
+        self.engine.quoted(&column.name)
+    }
+}
+
+const fn is_text(column: &Column) -> bool {
+    matches!(column.kind, SqlType::Text(_))
+}

@@ -1,0 +1,348 @@
+//! Repeats the foreign key actions that the source ran without logging them (rule R11).
+//!
+//! The affected rows are found before anything is written, because a foreign key of the target may
+//! act on some of them too. A child table on which an action cannot be repeated is reported as stale.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use highwater_connector::{CascadeColumn, KeyAction, Retry};
+
+use super::Entry;
+use super::apply::Applier;
+use crate::error::Result;
+use crate::evolve::Mapping;
+use crate::record::{Cascades, Cell, ForeignKey, ParentChange, Row};
+use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
+use crate::sql::{Binding, ChildRows, Column, KeyValues, Statement, Table};
+use crate::target::{CopyEvent, CopyName};
+
+/// The most parent rows that one statement names.
+const PARENTS_PER_STATEMENT: usize = 500;
+
+/// The most rows of intermediate tables whose keys are held in memory for one group of changes.
+const MAX_FOLLOWED_ROWS: usize = 1_000_000;
+
+/// One foreign key's action on the rows that refer to some parent rows.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Effect {
+    /// The key's index in [`Cascades::keys`].
+    key: usize,
+    /// The referenced values of the parent rows.
+    parents: Vec<KeyValues>,
+    /// The new values of the referring columns, or `None` if the child rows are deleted.
+    values: Option<Vec<Option<String>>>,
+}
+
+impl Effect {
+    /// Returns the action of a key for parent rows that are deleted, or whose referenced columns get
+    /// the values `new`. Returns `None` if the key has no action for that.
+    fn of(
+        cascades: &Cascades,
+        key: usize,
+        parents: Vec<KeyValues>,
+        new: Option<Vec<Option<String>>>,
+    ) -> Option<Self> {
+        let source = &cascades.keys[key].source;
+        let values = match if new.is_some() { source.on_update } else { source.on_delete } {
+            KeyAction::None => return None,
+            KeyAction::Cascade => new,
+            KeyAction::SetNull => Some(vec![None; source.columns.len()]),
+        };
+        Some(Self { key, parents, values })
+    }
+}
+
+/// The target table of a foreign key's child table.
+struct Child {
+    table: Arc<Table>,
+    /// `None` if the sink has written the table only before the source had ids.
+    mapping: Option<Mapping>,
+    name: CopyName,
+}
+
+impl Child {
+    /// Finds the target columns that hold these source columns. Returns `None` if one is missing.
+    fn columns(&self, settings: &Settings, wanted: &[CascadeColumn]) -> Option<Vec<&Column>> {
+        let column = |wanted: &CascadeColumn| {
+            let name = match &self.mapping {
+                Some(mapping) => mapping.delivered_column(&wanted.id)?.name.clone(),
+                None if settings.keeps_case => wanted.name.clone(),
+                None => wanted.name.to_lowercase(),
+            };
+            self.table.column(settings.engine(), &name)
+        };
+        let columns: Vec<_> = wanted.iter().map(column).collect::<Option<_>>()?;
+        (!columns.is_empty()).then_some(columns)
+    }
+
+    /// Returns `None` if the sink cannot find the rows that refer to a parent row.
+    fn rows(&self, settings: &Settings, key: &ForeignKey) -> Option<ChildRows<'_>> {
+        let columns = self.columns(settings, &key.source.columns)?;
+        let is_soft = settings.write_mode == WriteMode::SoftDelete;
+        Some(ChildRows { engine: settings.engine(), table: &self.table, columns, is_soft })
+    }
+}
+
+/// The work that remains after the child rows of a group of changes have been found.
+#[derive(Default)]
+struct Plan {
+    /// The statements, each before those that its changes cause.
+    statements: Vec<Statement<'static>>,
+    /// The indexes of the keys whose actions cannot be repeated.
+    failed: HashSet<usize>,
+    /// For each key with text columns, a query for child rows that only the source's collation may
+    /// have matched.
+    near_matches: Vec<(usize, String)>,
+}
+
+/// Returns true if two consecutive entries can be written together. That holds for entries without
+/// foreign key actions, and for deletes from one table.
+fn are_alike(first: &Entry, second: &Entry) -> bool {
+    match (&first.parent_change, &second.parent_change) {
+        (Some(first), Some(second)) => {
+            Arc::ptr_eq(&first.cascades, &second.cascades)
+                && first.new.is_none()
+                && second.new.is_none()
+        }
+        (first, second) => first.is_none() && second.is_none(),
+    }
+}
+
+/// Returns the values of `columns` in a parent row, converted for the target. Returns `None` if one
+/// is unknown.
+fn referenced(
+    settings: &Settings,
+    binding: &Binding,
+    row: &Row,
+    columns: &[CascadeColumn],
+) -> Option<Vec<Option<String>>> {
+    let shape = &binding.shape;
+    let indexes: Vec<_> =
+        columns.iter().map(|column| shape.index_of(column)).collect::<Option<_>>()?;
+    let mut cells = vec![Cell::Missing; row.len()];
+    indexes.iter().chain(&shape.key).for_each(|at| cells[*at] = row[*at].clone());
+    binding.fit(settings, &mut cells, false).ok()?;
+    let value =
+        |at: &usize| (cells[*at] != Cell::Missing).then(|| cells[*at].text().map(str::to_owned));
+    indexes.iter().map(value).collect::<Option<Vec<_>>>().filter(|values| !values.is_empty())
+}
+
+/// Returns the direct effects of a group of changes. A key whose values are unknown is added to
+/// `failed` instead.
+fn first_effects(
+    settings: &Settings,
+    entries: &[Entry],
+    first: &ParentChange,
+    failed: &mut HashSet<usize>,
+) -> VecDeque<Effect> {
+    let appends = settings.write_mode == WriteMode::History
+        || settings.insert_mode == InsertMode::Insert
+        || settings.key_mode == KeyMode::Kafka;
+    let effect = |key: usize| {
+        let columns = &first.cascades.keys[key].source.parent_columns;
+        let (mut parents, mut new) = (Vec::new(), None);
+        for entry in entries {
+            let (binding, change) = (entry.binding.as_deref()?, entry.parent_change.as_deref()?);
+            let old = referenced(settings, binding, &change.old, columns)?;
+            // No child row refers to a NULL.
+            parents.extend(old.into_iter().collect::<Option<KeyValues>>());
+            if let Some(row) = &change.new {
+                new = Some(referenced(settings, binding, row, columns)?);
+            }
+        }
+        Effect::of(&first.cascades, key, parents, new)
+    };
+    let mut effects = VecDeque::new();
+    for key in &first.acting {
+        match (first.is_trail && !appends).then(|| effect(*key)).flatten() {
+            Some(effect) => effects.push_back(effect),
+            None => failed.extend([*key]),
+        }
+    }
+    effects
+}
+
+impl Applier {
+    /// Applies row changes and their foreign key actions. If a record is rejected, the transaction is
+    /// left as it was before the call.
+    pub(super) async fn write_with_actions(&mut self, entries: &[Entry]) -> Result<()> {
+        if entries.iter().all(|entry| entry.parent_change.is_none()) {
+            return self.write_rows(entries).await;
+        }
+        let counts = self.counts;
+        self.target.execute("SAVEPOINT actions").await?;
+        let outcome = Box::pin(self.write_groups(entries)).await;
+        match &outcome {
+            Err(error) if error.retry != Retry::Never => return outcome,
+            Err(_) => {
+                self.counts = counts;
+                self.target.execute("ROLLBACK TO SAVEPOINT actions").await?;
+            }
+            Ok(()) => {}
+        }
+        self.target.execute("RELEASE SAVEPOINT actions").await.and(outcome)
+    }
+
+    async fn write_groups(&mut self, entries: &[Entry]) -> Result<()> {
+        for group in entries.chunk_by(are_alike) {
+            let Some(first) = group[0].parent_change.as_deref() else {
+                self.write_rows(group).await?;
+                continue;
+            };
+            let mut plan = self.plan_actions(group, first).await?;
+            // This order satisfies foreign keys of the target that have no actions of their own.
+            if first.new.is_none() {
+                plan.statements.reverse();
+                self.run_actions(&plan.statements).await?;
+                self.write_rows(group).await?;
+            } else {
+                self.write_rows(group).await?;
+                self.run_actions(&plan.statements).await?;
+            }
+            for (key, sql) in plan.near_matches {
+                if !plan.failed.contains(&key) && !self.target.query(&sql).await?.is_empty() {
+                    plan.failed.insert(key);
+                }
+            }
+            self.report_children(first, plan.failed).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_actions(&mut self, statements: &[Statement<'_>]) -> Result<()> {
+        if statements.is_empty() {
+            return Ok(());
+        }
+        self.target.run(statements).await.map(drop)
+    }
+
+    /// Finds all rows that a group of changes reaches through foreign keys.
+    async fn plan_actions(&mut self, group: &[Entry], first: &ParentChange) -> Result<Plan> {
+        let (settings, cascades) = (Arc::clone(&self.settings), &*first.cascades);
+        let mut plan = Plan::default();
+        let mut effects = first_effects(&settings, group, first, &mut plan.failed);
+        // Rows can refer to each other in a cycle.
+        let (mut seen, mut room) = (HashMap::<_, HashSet<_>>::new(), MAX_FOLLOWED_ROWS);
+        while let Some(mut effect) = effects.pop_front() {
+            let seen = seen.entry((effect.key, effect.values.clone())).or_default();
+            effect.parents.retain(|values| seen.insert(values.clone()));
+            if effect.parents.is_empty() {
+                continue;
+            }
+            let key = &cascades.keys[effect.key];
+            let child = self.child(key, true).await?;
+            let is_own = |child: &&Child| child.mapping.as_ref().is_none_or(|own| !own.is_shared);
+            let found = child.as_ref().filter(is_own);
+            let Some((child, rows)) =
+                found.and_then(|child| Some((child, child.rows(&settings, key)?)))
+            else {
+                plan.failed.insert(effect.key);
+                continue;
+            };
+            for parents in effect.parents.chunks(PARENTS_PER_STATEMENT) {
+                let sql = match &effect.values {
+                    Some(values) => rows.set(parents, values),
+                    None => rows.delete(parents),
+                };
+                plan.statements.push(sql.into());
+                if rows.has_strict_text() {
+                    let new = effect.values.iter().filter_map(|new| new.iter().cloned().collect());
+                    let exact: Vec<KeyValues> = parents.iter().cloned().chain(new).collect();
+                    plan.near_matches.push((effect.key, rows.near_match(parents, &exact)));
+                }
+                for next in next_keys(cascades, &effect) {
+                    let wanted =
+                        child.columns(&settings, &cascades.keys[next].source.parent_columns);
+                    let found = match wanted {
+                        Some(wanted) => {
+                            Some(self.target.query(&rows.select(parents, &wanted, room)).await?)
+                        }
+                        None => None,
+                    };
+                    let Some(found) = found.filter(|found| found.len() < room) else {
+                        plan.failed.insert(next);
+                        continue;
+                    };
+                    room -= found.len();
+                    effects.extend(next_effects(cascades, &effect, next, found));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Finds the target table of a key's child table. Returns `None` if the sink has not written it.
+    async fn child(&mut self, key: &ForeignKey, is_trail: bool) -> Result<Option<Child>> {
+        let mapping = self.mappings.get(&key.mapping_id).cloned();
+        let mut name = key.child.copy_name();
+        match &mapping {
+            Some(mapping) if mapping.is_dropped => return Ok(None),
+            Some(mapping) => name.table.clone_from(&mapping.table),
+            // On per-table topics, the child table's topic and therefore its name are unknown.
+            None if is_trail && self.target.remembers(&name.table).await? => {}
+            None => return Ok(None),
+        }
+        let table = self.cached_table(&name.table).await?;
+        Ok(table.map(|table| Child { table, mapping, name }))
+    }
+
+    /// Reports as stale the child tables of the `failed` keys, and of the keys that they reach.
+    async fn report_children(
+        &mut self,
+        change: &ParentChange,
+        failed: HashSet<usize>,
+    ) -> Result<()> {
+        let reached: HashSet<_> =
+            failed.into_iter().flat_map(|key| change.cascades.reached_from(key)).collect();
+        for key in reached {
+            let child = self.child(&change.cascades.keys[key], change.is_trail).await?;
+            // With per-table topics, foreign keys in the target are the way to repeat the actions.
+            if let Some(child) = child.filter(|child| {
+                change.is_trail || !(child.table.is_linked && self.settings.checks_foreign_keys)
+            }) {
+                self.target.note_named(child.name, CopyEvent::MissedChange).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the indexes of the keys that act when `effect` deletes or updates its child rows.
+fn next_keys(cascades: &Cascades, effect: &Effect) -> Vec<usize> {
+    let key = &cascades.keys[effect.key].source;
+    let acts = |ForeignKey { source: next, .. }: &ForeignKey| match effect.values {
+        None => next.on_delete != KeyAction::None,
+        Some(_) => {
+            next.on_update != KeyAction::None
+                && next.parent_columns.iter().any(|column| key.columns.contains(column))
+        }
+    };
+    let next = cascades.referring_to(&key.table_id).filter(|(_, next)| acts(next));
+    next.map(|(index, _)| index).collect()
+}
+
+/// Returns the effects of the key `next` after `effect`. `found` has the values that `next` refers to
+/// in the rows that `effect` changes.
+fn next_effects(
+    cascades: &Cascades,
+    effect: &Effect,
+    next: usize,
+    found: Vec<KeyValues>,
+) -> Vec<Effect> {
+    let Some(values) = &effect.values else {
+        return Vec::from_iter(Effect::of(cascades, next, found, None));
+    };
+    let (changed, referenced) =
+        (&cascades.keys[effect.key].source.columns, &cascades.keys[next].source.parent_columns);
+    let updated = |old: KeyValues| {
+        let value = |(column, old): (&CascadeColumn, &String)| {
+            let index = changed.iter().position(|changed| changed == column);
+            index.and_then(|index| values.get(index).cloned()).unwrap_or_else(|| Some(old.clone()))
+        };
+        let new: Vec<_> = referenced.iter().zip(&old).map(value).collect();
+        let is_same = new.iter().zip(&old).all(|(new, old)| new.as_ref() == Some(old));
+        Effect::of(cascades, next, vec![old], Some(new)).filter(|_| !is_same)
+    };
+    found.into_iter().filter_map(updated).collect()
+}
