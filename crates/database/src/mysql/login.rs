@@ -283,7 +283,9 @@ impl Login {
                 [0xFE, switch @ ..] => {
                     let mut reader = Reader(switch);
                     plugin = AuthPlugin::from_bytes(reader.terminated()?).into_owned();
-                    nonce = reader.0.iter().copied().take(20).collect();
+                    // The other methods have a nonce of 20 bytes, which a zero byte follows.
+                    let size = if plugin == AuthPlugin::Ed25519 { 32 } else { 20 };
+                    nonce = reader.0.iter().copied().take(size).collect();
                     let is_safe = match plugin {
                         AuthPlugin::MysqlClearPassword => is_encrypted,
                         _ => plugin != AuthPlugin::MysqlOldPassword && !nonce.is_empty(),
@@ -299,8 +301,8 @@ impl Login {
     fn unsupported(&self, plugin: &AuthPlugin<'_>) -> ClientError {
         ClientError::Broken(self.login_error(
             &format!("authentication with {} is not possible", lossy(plugin.as_bytes())),
-            "use an account with caching_sha2_password, mysql_native_password or sha256_password. \
-             mysql_clear_password, and a password of more than 200 bytes, need TLS",
+            "use an account with caching_sha2_password, mysql_native_password, sha256_password or \
+             ed25519. mysql_clear_password, and a password of more than 200 bytes, need TLS",
         ))
     }
 
