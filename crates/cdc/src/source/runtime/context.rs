@@ -335,6 +335,19 @@ impl<S: DatabaseSource> Context<S> {
         self.links.shared.status.send_modify(|status| status.activity = activity);
     }
 
+    /// Returns a function that replaces the value of a fact in the task's status. Background work
+    /// can call it while the source's loop is waiting. A fact that the status lacks is not added.
+    pub fn fact_updater(&self, name: &'static str) -> impl Fn(String) + Send + use<S> {
+        let shared = Arc::clone(&self.links.shared);
+        move |value| {
+            shared.status.send_modify(|status| {
+                if let Some((_, old)) = status.facts.iter_mut().find(|(fact, _)| *fact == name) {
+                    *old = value;
+                }
+            });
+        }
+    }
+
     /// Publishes a status, with the stale tables and the warnings.
     pub(super) fn publish(&self, status: Status) {
         let warnings = self.warnings.texts().chain(self.output.topics.warnings());

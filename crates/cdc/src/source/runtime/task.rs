@@ -112,6 +112,7 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
             && offset.state().is_some()
             && context.resume(offset).await.is_ok()
             && driver::is_complete(&context)
+            && !S::has_added_tables(&mut context).await
         {
             context.publish(Status::complete());
             self.phase = Phase::Complete;

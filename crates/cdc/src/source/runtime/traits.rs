@@ -211,6 +211,12 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// so that the source can read tables added since then.
     const OPENS_WHEN_COMPLETE: bool = false;
 
+    /// Returns true if tables were added to the capture after the snapshot of
+    /// `snapshot.mode=initial_only` was complete. `open` is then called to read them.
+    async fn has_added_tables(_context: &mut Context<Self>) -> bool {
+        false
+    }
+
     /// Connects, calls [`Context::resume`] or [`Context::begin`], lists the tables, and queues
     /// their first snapshots.
     ///
