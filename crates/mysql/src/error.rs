@@ -16,6 +16,7 @@ pub mod code {
     pub const SETTING: &str = "MYSQL_SERVER_SETTING";
     pub const TABLE: &str = "MYSQL_TABLE_MISSING";
     pub const CASCADE: &str = "MYSQL_CASCADE_NOT_LOGGED";
+    pub const MERGE: &str = "MYSQL_MERGE_TABLE";
     pub const OFFSET: &str = "MYSQL_OFFSET_UNREADABLE";
     pub const PURGED: &str = "MYSQL_LOG_PURGED";
     pub const RESET: &str = "MYSQL_LOG_RESET";

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::monitor::Monitor;
 use crate::name::TableName;
 use crate::offset::Location;
-use crate::snapshot::{Schedule, Step};
+use crate::snapshot::{Readers, Schedule, Step};
 use crate::startup;
 use crate::tracking::{Captured, Cursor, Header, Known, Tracker};
 
@@ -28,6 +28,7 @@ pub struct MySqlSource {
     pub(crate) log: LogReader,
     pub(crate) tracker: Tracker,
     pub(crate) schedule: Schedule,
+    pub(crate) readers: Readers,
     pub(crate) monitor: Monitor,
     /// Whether the table descriptions have been brought up to date in this run.
     pub(crate) is_described: bool,
@@ -79,6 +80,10 @@ impl DatabaseSource for MySqlSource {
     type Entry = Entry<TableName, Known, Cursor, Header>;
     type LogEnd = Location;
 
+    async fn has_added_tables(context: &mut Context) -> bool {
+        startup::has_added_tables(context).await
+    }
+
     async fn open(context: Context, stored: Option<SourceOffset>) -> Result<Self> {
         startup::open(context, stored.as_ref()).await
     }
@@ -121,10 +126,13 @@ impl DatabaseSource for MySqlSource {
     }
 
     fn status(&mut self) -> Status {
-        let Self { cx, log, tracker, monitor, .. } = self;
+        let Self { cx, log, tracker, monitor, schedule, readers, .. } = self;
+        readers.close_if_idle();
         tracker.catalog.close_if_idle();
         tracker.update_warnings(cx);
         monitor.update_warnings(&mut cx.warnings, std::mem::take(&mut tracker.has_seen_ddl));
+        monitor.warn_of_cascades(&mut cx.warnings, &tracker.cascading);
+        cx.warnings.replace("locked tables", schedule.lock_notice());
         let at = &log.progress.at;
         let age = cx.offset.time.map(|time| (now_us() / 1_000_000 - time).max(0));
         let is_busy = std::mem::take(&mut log.is_busy);
@@ -136,9 +144,7 @@ impl DatabaseSource for MySqlSource {
         let mut facts = vec![("binlog_position", at.to_string()), ("server", server)];
         let gtids = cx.offset.gtids.as_ref().filter(|gtids| !gtids.is_empty());
         facts.extend(gtids.map(|gtids| ("gtids", gtids.to_string())));
-        facts.extend(
-            monitor.backlog.bytes_after(at).map(|bytes| ("behind_bytes", bytes.to_string())),
-        );
+        facts.extend(monitor.backlog.fact(at));
         Status::new(activity, facts)
     }
 

@@ -69,7 +69,10 @@ impl Charset {
     pub(crate) fn decode<'a>(&self, bytes: &'a [u8], scratch: &'a mut String) -> Parsed<&'a str> {
         scratch.clear();
         let decoded = match self {
-            Self::Utf8 => return str::from_utf8(bytes).map_err(|_| INVALID),
+            Self::Utf8 => match str::from_utf8(bytes) {
+                Ok(text) => return Ok(text),
+                Err(_) => decode_with_surrogates(bytes, scratch),
+            },
             Self::Mapped(table) if table.extends_ascii && bytes.is_ascii() => {
                 return str::from_utf8(bytes).map_err(|_| INVALID);
             }
@@ -83,11 +86,13 @@ impl Charset {
             }
             Self::Utf32 => {
                 let (units, rest) = bytes.as_chunks();
-                let mut letters =
-                    units.iter().map(|unit| char::from_u32(u32::from_be_bytes(*unit)));
-                letters
-                    .try_for_each(|decoded| decoded.map(|letter| scratch.push(letter)))
-                    .filter(|()| rest.is_empty())
+                let mut codes = units.iter().map(|unit| u32::from_be_bytes(*unit));
+                let mut is_valid = rest.is_empty();
+                while is_valid && let Some(code) = codes.next() {
+                    let letter = char::from_u32(code).or_else(|| paired(code, codes.next()?));
+                    is_valid = letter.map(|letter| scratch.push(letter)).is_some();
+                }
+                is_valid.then_some(())
             }
             Self::Gb18030 => encoding_rs::GB18030
                 .decode_without_bom_handling_and_without_replacement(bytes)
@@ -102,6 +107,32 @@ impl Charset {
         self.decode(bytes, &mut String::new())
             .map_or_else(|_| highwater_database::mysql::reader::lossy(bytes), str::to_owned)
     }
+}
+
+/// Returns the character that two UTF-16 surrogates encode.
+fn paired(high: u32, low: u32) -> Option<char> {
+    let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];
+    char::decode_utf16(units).next()?.ok().filter(|letter| letter.len_utf16() == 2)
+}
+
+/// Decodes UTF-8 in which a character may be written as two surrogates of three bytes each
+/// (CESU-8). MariaDB accepts such text as valid.
+#[cold]
+fn decode_with_surrogates(mut bytes: &[u8], out: &mut String) -> Option<()> {
+    let surrogate = |bytes: &mut &[u8]| match *bytes.split_off(..3)? {
+        [0xED, second @ 0xA0..=0xBF, third @ 0x80..=0xBF] => {
+            Some(0xD000 | u32::from(second & 0x3F) << 6 | u32::from(third & 0x3F))
+        }
+        _ => None,
+    };
+    while let Some(chunk) = bytes.utf8_chunks().next() {
+        out.push_str(chunk.valid());
+        bytes = &bytes[chunk.valid().len()..];
+        if !bytes.is_empty() {
+            out.push(paired(surrogate(&mut bytes)?, surrogate(&mut bytes)?)?);
+        }
+    }
+    Some(())
 }
 
 /// The character sets of one server.
@@ -120,5 +151,25 @@ impl Charsets {
 
     pub(crate) fn get(&self, name: &str) -> Option<Charset> {
         Charset::built_in(name).or_else(|| self.tables.get(name).cloned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn surrogates_are_decoded_only_in_pairs() {
+        let decode = |charset: Charset, bytes: &[u8]| {
+            charset.decode(bytes, &mut String::new()).map(str::to_owned).ok()
+        };
+        let (high, low) = (&b"\xED\xA0\xBD"[..], &b"\xED\xB8\x80"[..]);
+        let text = [b"a", high, low, "é".as_bytes(), high, low].concat();
+        assert_eq!(decode(Charset::Utf8, &text).unwrap(), "a😀é😀");
+        for bad in [high.to_vec(), [low, high].concat(), [high, b"abc"].concat(), vec![0xFF]] {
+            assert_eq!(decode(Charset::Utf8, &bad), None, "{bad:?}");
+        }
+        assert_eq!(decode(Charset::Utf32, b"\0\0\xD8\x3D\0\0\xDE\0").unwrap(), "😀");
+        assert_eq!(decode(Charset::Utf32, b"\0\0\xD8\x3D\0\0\0a"), None);
     }
 }

@@ -183,15 +183,17 @@ fn field<'r>(storage: Storage, reader: &mut Reader<'r>) -> Parsed<&'r [u8]> {
     let size = match storage {
         S::Int(size) | S::Enum(size) | S::Set(size) => size,
         S::Year => 1,
-        S::Date | S::OldTime => 3,
-        S::Float | S::OldTimestamp => 4,
-        S::Double | S::OldDateTime => 8,
+        S::Date => 3,
+        S::Float => 4,
+        S::Double => 8,
+        S::OldTime { digits } => [3, 4, 4, 5, 5, 5, 6][usize::from(digits)],
+        S::OldDateTime { digits } => [8, 6, 6, 7, 7, 7, 8][usize::from(digits)],
         S::Decimal { precision, scale } => {
             value::decimal_size(precision - scale) + value::decimal_size(scale)
         }
         S::Bit { bits } => bits.div_ceil(8),
         S::Time { digits } => 3 + digits.div_ceil(2),
-        S::Timestamp { digits } => 4 + digits.div_ceil(2),
+        S::Timestamp { digits } | S::OldTimestamp { digits } => 4 + digits.div_ceil(2),
         S::DateTime { digits } => 5 + digits.div_ceil(2),
         S::Fixed(size) => return reader.prefixed(1 + usize::from(size > 255)),
         S::Varying { prefix, .. }

@@ -29,10 +29,17 @@ pub(crate) enum Storage {
     Timestamp {
         digits: u8,
     },
-    /// `TIME` in the storage format used before MySQL 5.6.4.
-    OldTime,
-    OldDateTime,
-    OldTimestamp,
+    /// `TIME` in the storage format used before MySQL 5.6.4 and MariaDB 10.1.2. The table map does
+    /// not have the number of fractional digits, which [`Self::with_digits`] adds.
+    OldTime {
+        digits: u8,
+    },
+    OldDateTime {
+        digits: u8,
+    },
+    OldTimestamp {
+        digits: u8,
+    },
     /// `CHAR` and `BINARY` of this size, without their padding.
     Fixed(u16),
     /// A `VARCHAR`, `VARBINARY`, `TEXT` or `BLOB` value, preceded by a length field of `prefix`
@@ -78,9 +85,9 @@ impl Storage {
             19 => Self::Time { digits: up_to(6)? },
             18 => Self::DateTime { digits: up_to(6)? },
             17 => Self::Timestamp { digits: up_to(6)? },
-            11 => Self::OldTime,
-            12 => Self::OldDateTime,
-            7 => Self::OldTimestamp,
+            11 => Self::OldTime { digits: 0 },
+            12 => Self::OldDateTime { digits: 0 },
+            7 => Self::OldTimestamp { digits: 0 },
             252 | 140 => Self::Varying { prefix: up_to(4)?, is_compressed: code == 140 },
             245 => Self::Json { prefix: up_to(4)? },
             255 => Self::Geometry { prefix: up_to(4)? },
@@ -97,6 +104,22 @@ impl Storage {
             },
             _ => return Err(Malformed("a column has a type that this release does not know")),
         })
+    }
+
+    /// Returns true for an old temporal format, whose size only the table's definition determines.
+    pub(crate) const fn is_old_temporal(self) -> bool {
+        matches!(self, Self::OldTime { .. } | Self::OldDateTime { .. } | Self::OldTimestamp { .. })
+    }
+
+    /// Sets the number of fractional digits of an old temporal format.
+    pub(crate) fn with_digits(mut self, count: u8) -> Self {
+        if let Self::OldTime { digits }
+        | Self::OldDateTime { digits }
+        | Self::OldTimestamp { digits } = &mut self
+        {
+            *digits = count.min(6);
+        }
+        self
     }
 
     const fn is_numeric(self) -> bool {
@@ -188,6 +211,11 @@ impl<'a> MapHead<'a> {
 impl TableMap {
     pub(crate) fn has_names(&self) -> bool {
         self.columns.iter().all(|column| column.name.is_some())
+    }
+
+    /// Returns true if the map alone determines the names and the values of its rows.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.has_names() && !self.columns.iter().any(|column| column.storage.is_old_temporal())
     }
 
     /// Applies one field of the table map's optional metadata. A field has entries only for the

@@ -150,16 +150,49 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
             let (seconds, size) = (reader.be(4)?, reader.0.len());
             timestamp(seconds, micros(reader.be(size)?, size), digits, out)?;
         }
-        Storage::OldTimestamp => timestamp(low_first(), 0, 0, out)?,
-        Storage::OldTime => {
+        Storage::OldTimestamp { digits: 0 } => timestamp(low_first(), 0, 0, out)?,
+        Storage::OldTime { digits: 0 } => {
             let signed = (low_first() << 40).cast_signed() >> 40;
             out.extend((signed < 0).then_some('-'));
             clock(out, decimal_parts(signed.unsigned_abs()), 0, 0);
         }
-        Storage::OldDateTime => {
+        Storage::OldDateTime { digits: 0 } => {
             date(out, decimal_parts(low_first() / 1_000_000));
             out.push(' ');
             clock(out, decimal_parts(low_first() % 1_000_000), 0, 0);
+        }
+        _ => old_fractional(storage, reader, out)?,
+    }
+    Ok(())
+}
+
+/// Appends a value with fractional seconds in the format of MariaDB 5.3 to 10.1.1. Such a value is
+/// a big-endian count of its smallest unit.
+fn old_fractional(storage: Storage, mut reader: Reader<'_>, out: &mut String) -> Parsed<()> {
+    /// The seconds of 839 hours, which are added to a `TIME` so that it is not negative.
+    const TIME_OFFSET: u64 = 3_020_400;
+    let per_second = |digits: u8| 10_u64.pow(digits.into());
+    let micros = |units: u64, digits: u8| units % per_second(digits) * per_second(6 - digits);
+    let time = |seconds: u64| [seconds / 3_600, seconds / 60 % 60, seconds % 60];
+    match storage {
+        Storage::OldTimestamp { digits } => {
+            let (seconds, size) = (reader.be(4)?, reader.0.len());
+            timestamp(seconds, micros(reader.be(size)?, digits), digits, out)?;
+        }
+        Storage::OldTime { digits } => {
+            let (stored, zero) = (reader.be(reader.0.len())?, TIME_OFFSET * per_second(digits));
+            out.extend((stored < zero).then_some('-'));
+            let units = stored.abs_diff(zero);
+            clock(out, time(units / per_second(digits)), micros(units, digits), digits);
+        }
+        Storage::OldDateTime { digits } => {
+            let units = reader.be(reader.0.len())?;
+            let seconds = units / per_second(digits);
+            // A year counts 13 months and a month 32 days, because either may be zero.
+            let days = seconds / 86_400;
+            date(out, [days / 32 / 13, days / 32 % 13, days % 32]);
+            out.push(' ');
+            clock(out, time(seconds % 86_400), micros(units, digits), digits);
         }
         _ => return Err(INVALID),
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_database::Engine;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Row};
 
+use super::{foreign_keys, is_locked, probe};
 use crate::binlog::charset::{Charset, Charsets, CodeTable};
 use crate::binlog::statement::names_in;
 use crate::error::Result;
@@ -43,14 +44,21 @@ pub(crate) async fn definition(
     name: &TableName,
 ) -> Result<DictionaryLookup> {
     // This also waits for a DDL statement that is logged and not yet visible in the dictionary.
-    match session.query(&format!("SELECT * FROM {} LIMIT 0", name.sql())).await {
+    let opened = match probe(session, name).await {
+        // This statement waits for DDL, but not for `LOCK TABLES`.
+        Err(error) if is_locked(&error) => {
+            session.query(&format!("SHOW COLUMNS FROM {}", name.sql())).await.map(drop)
+        }
+        opened => opened,
+    };
+    match opened {
         // Error 1356 is that of a view whose table is gone.
         Err(error) if error.is_missing() || matches!(error, ClientError::Server(1356, _)) => {
             return Ok(DictionaryLookup::Missing);
         }
         Err(error) if error.is_denied() => return Ok(DictionaryLookup::Denied),
-        probe => probe?,
-    };
+        opened => opened?,
+    }
     listed_definition(session, name).await
 }
 
@@ -71,7 +79,9 @@ pub(crate) async fn listed_definition(
             "information_schema.{view} WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {table}"
         )
     };
-    let table = session.row(&format!("SELECT TABLE_TYPE, ENGINE FROM {}", of("TABLES"))).await?;
+    let table = session
+        .row(&format!("SELECT TABLE_TYPE, ENGINE, TABLE_COLLATION FROM {}", of("TABLES")))
+        .await?;
     let columns = "SELECT COLUMN_NAME, COLUMN_TYPE, CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, IS_NULLABLE, \
                    COLUMN_DEFAULT, EXTRA, COLUMN_KEY, GENERATION_EXPRESSION";
     let columns = session
@@ -87,7 +97,13 @@ pub(crate) async fn listed_definition(
     Ok(match table.text(0) {
         _ if columns.is_empty() => DictionaryLookup::Missing,
         "BASE TABLE" | "SYSTEM VERSIONED" => {
-            DictionaryLookup::Table(described(&table, &columns, &parts, is_mariadb))
+            let keys = foreign_keys(session, name).await?;
+            DictionaryLookup::Table(Definition {
+                charset: charset_of(table.text(2)).to_owned(),
+                has_listed_keys: keys.is_some(),
+                foreign_keys: keys.unwrap_or_default(),
+                ..described(&table, &columns, &parts, is_mariadb)
+            })
         }
         "SEQUENCE" => DictionaryLookup::Sequence,
         _ => DictionaryLookup::Missing,
@@ -114,9 +130,10 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
     let hidden = |name: &str, kind| Column { is_hidden: true, ..Column::new(name, kind) };
     if table.text(0) == "SYSTEM VERSIONED" {
         let named = rows.iter().find(|row| row.text(8) == "ROW END").map(|row| row.text(0));
-        let implicit = ["row_start", "row_end"].into_iter().filter(|_| named.is_none());
-        definition.columns.extend(implicit.map(|name| hidden(name, Kind::Timestamp(6))));
-        definition.row_end = Some(named.unwrap_or("row_end").to_owned());
+        match named {
+            Some(name) => definition.row_end = Some(name.to_owned()),
+            None => definition.add_implicit_period(),
+        }
     }
     let mut indexes: HashMap<&str, Vec<&Row>> = HashMap::new();
     for part in parts.iter().filter(|part| Some(part.text(1)) != definition.row_end.as_deref()) {
@@ -143,6 +160,36 @@ fn described(table: &Row, rows: &[Row], parts: &[Row], is_mariadb: bool) -> Defi
         key.iter().any(|part| !part.text(2).is_empty() || part.text(4) != key[0].text(4));
     definition.key = key.iter().map(|part| part.text(1).to_owned()).collect();
     definition
+}
+
+/// Returns the character set of a collation.
+fn charset_of(collation: &str) -> &str {
+    charset_name(collation.split('_').next().unwrap_or_default())
+}
+
+/// Reads a database's default character set. The result is empty if the database does not exist.
+pub(super) async fn database_charset(session: &mut Connection, database: &str) -> Result<String> {
+    let sql = format!(
+        "SELECT DEFAULT_CHARACTER_SET_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = {}",
+        Engine::MySql.literal(database)
+    );
+    Ok(charset_name(session.row(&sql).await?.text(0)).to_owned())
+}
+
+/// Lists the tables that MariaDB versions by transaction id.
+pub(crate) async fn transaction_versioned_tables(
+    session: &mut Connection,
+    folds_case: bool,
+) -> Result<Vec<TableName>> {
+    let sql = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'SYSTEM VERSIONED'";
+    let mut tables = Vec::new();
+    for row in session.query(sql).await? {
+        let name = TableName::new(row.text(0), row.text(1)).folded(folds_case);
+        if let DictionaryLookup::Table(table) = listed_definition(session, &name).await? {
+            tables.extend(table.is_versioned_by_transaction().then_some(name));
+        }
+    }
+    Ok(tables)
 }
 
 fn charset_name(name: &str) -> &str {

@@ -9,15 +9,16 @@ use std::time::{Duration, Instant};
 
 use highwater_database::mysql::Connection;
 
-use super::dictionary::{DictionaryLookup, definition, load_charsets};
+use super::dictionary::{DictionaryLookup, database_charset, definition, load_charsets};
 use super::log_end;
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
-use crate::binlog::statement::{Alteration, Effect, Query};
+use crate::binlog::statement::{Alteration, Effect, ForeignKey, Query};
 use crate::client::Endpoint;
 use crate::error::{Result, unreadable};
 use crate::name::TableName;
 use crate::offset::{Location, Start};
+use crate::schema::rename_columns;
 
 /// The duration of a binary log scan after which the server may be about to close the idle query
 /// connection.
@@ -93,7 +94,8 @@ impl Lookahead {
     }
 
     /// Looks up the table that had this name at `start`, following later renames and collecting
-    /// later alterations. Returns `None` if the table has since been dropped.
+    /// later alterations. Returns `None` if the table has since been dropped, or renamed to a name
+    /// that the user may not read.
     pub(crate) async fn outlook(
         &mut self,
         endpoint: &Endpoint,
@@ -111,7 +113,7 @@ impl Lookahead {
         let mut successor = self.successor(name, &from);
         // Repeated until no statement slips in between the dictionary and the end of the log.
         while let Some(expected) = successor {
-            let current = definition(session, &expected.name).await?;
+            let mut current = definition(session, &expected.name).await?;
             let began = Instant::now();
             self.scan(endpoint, start, log_end(session).await?).await?;
             if began.elapsed() > LONG_SCAN {
@@ -119,6 +121,13 @@ impl Lookahead {
             }
             successor = self.successor(name, &from);
             if successor.as_ref() == Some(&expected) {
+                // A grant on one table does not follow the table to its new name.
+                if current == DictionaryLookup::Denied && expected.name != *name {
+                    return Ok(None);
+                }
+                if let DictionaryLookup::Table(table) = &mut current {
+                    self.rewind_parents(&mut table.foreign_keys, &from);
+                }
                 return Ok(Some(Outlook {
                     name: expected.name,
                     current,
@@ -127,6 +136,46 @@ impl Lookahead {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the default character set that a database had at `from`, or an empty string if the
+    /// database has since been altered or dropped.
+    pub(crate) async fn database_charset(
+        &mut self,
+        endpoint: &Endpoint,
+        session: &mut Connection,
+        database: &str,
+        from: &Location,
+    ) -> Result<String> {
+        let charset = database_charset(session, database).await?;
+        self.scan(endpoint, &Start::File(from.clone(), None), log_end(session).await?).await?;
+        let mut effects = self.effects.get(&TableName::new(database, "")).into_iter().flatten();
+        Ok(if effects.any(|pending| pending.end > *from) { String::new() } else { charset })
+    }
+
+    /// Gives the parent tables and columns of `keys` the names that they had at `from`.
+    fn rewind_parents(&self, keys: &mut [ForeignKey], from: &Location) {
+        if keys.is_empty() {
+            return;
+        }
+        let all = self
+            .effects
+            .iter()
+            .flat_map(|(name, all)| all.iter().map(move |pending| (name, pending)));
+        let mut later: Vec<_> = all.filter(|(_, pending)| pending.end > *from).collect();
+        later.sort_by_key(|(_, pending)| std::cmp::Reverse(pending.number));
+        for (name, pending) in later {
+            for key in keys.iter_mut() {
+                match &pending.effect {
+                    Effect::RenameTo(to) if key.parent == *to => key.parent = name.clone(),
+                    Effect::Alter(alteration) if key.parent == *name => {
+                        let undone = alteration.renames().map(|(from, to)| (to, from));
+                        rename_columns(&mut key.parent_columns, undone);
+                    }
+                    _ => {}
+                }
+            }
+        }
     }
 
     /// Returns true if a statement that was scanned may have created the table.
@@ -183,19 +232,25 @@ impl Lookahead {
             match &next.effect {
                 Effect::Alter(alteration) => table.alterations.push(alteration.clone()),
                 Effect::RenameTo(to) => table.name = to.clone(),
-                Effect::Create { may_exist: true, .. } => {}
+                Effect::Create { may_exist: true, .. } | Effect::AlterDatabase => {}
                 _ => return None,
             }
         }
     }
 }
 
-/// Returns true if the effect can change a table's columns or key, or change which table a name
-/// refers to.
+/// Returns true if the effect can change a table's definition, or change which table a name refers
+/// to.
 const fn concerns_columns(effect: &Effect) -> bool {
     match effect {
-        Effect::Alter(alteration) => !alteration.is_empty() || alteration.changes_unique_keys,
-        Effect::Truncate | Effect::ReplaceRows | Effect::Write | Effect::Call => false,
+        Effect::Alter(alteration) => {
+            !alteration.is_empty()
+                || alteration.changes_unique_keys
+                || alteration.changes_foreign_keys
+                || alteration.charset.is_some()
+        }
+        Effect::Truncate | Effect::ReplaceRows | Effect::CreateTemporary => false,
+        Effect::Write | Effect::WriteColumn(_) | Effect::Call => false,
         _ => true,
     }
 }

@@ -1,13 +1,19 @@
 //! Asks the server about its binary log and its tables. Uses `client`, `binlog`, `schema` and `offset`.
 
 mod dictionary;
+mod locks;
 mod lookahead;
+mod relations;
 mod server;
 mod session;
 
-pub(crate) use dictionary::{DictionaryLookup, definition, listed_definition, tables};
+pub(crate) use dictionary::{
+    DictionaryLookup, definition, listed_definition, tables, transaction_versioned_tables,
+};
+pub(crate) use locks::{is_locked, probe, with_brief_wait};
 use lookahead::Lookahead;
 pub(crate) use lookahead::Outlook;
+pub(crate) use relations::{child_tables, foreign_keys, logs_cascades, merge_tables};
 pub(crate) use server::{
     Variables, is_visible, log_end, log_status, server_log, snapshot_location,
 };

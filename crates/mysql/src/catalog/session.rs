@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use highwater_database::mysql::Connection;
 
 use super::dictionary::{listed_definition, load_charsets};
-use super::{DictionaryLookup, Lookahead, Outlook, log_end};
+use super::{DictionaryLookup, Lookahead, Outlook, log_end, logs_cascades};
 use crate::binlog::charset::Charsets;
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
@@ -31,6 +31,8 @@ struct Session {
 /// Answers questions about one server's tables and binary log.
 pub(crate) struct Catalog {
     pub(crate) endpoint: Endpoint,
+    /// Whether the server logs the rows that foreign keys change.
+    pub(crate) logs_cascades: bool,
     session: Option<Session>,
     lookahead: Lookahead,
 }
@@ -39,7 +41,8 @@ impl Catalog {
     pub(crate) async fn new(endpoint: Endpoint, connection: &mut Connection) -> Result<Self> {
         let mut lookahead = Lookahead::default();
         load_charsets(connection, &mut lookahead.charsets, Vec::new()).await?;
-        Ok(Self { endpoint, session: None, lookahead })
+        let logs_cascades = logs_cascades(connection).await?;
+        Ok(Self { endpoint, logs_cascades, session: None, lookahead })
     }
 
     /// Returns the connection, and opens it if necessary.
@@ -68,7 +71,8 @@ impl Catalog {
     }
 
     /// Looks up the table that had this name at `start`, following later renames and collecting
-    /// later alterations. Returns `None` if the table has since been dropped.
+    /// later alterations. Returns `None` if the table has since been dropped, or renamed to a name
+    /// that the user may not read.
     pub(crate) async fn outlook(
         &mut self,
         name: &TableName,
@@ -76,6 +80,17 @@ impl Catalog {
     ) -> Result<Option<Outlook>> {
         let session = open(&mut self.session, &self.endpoint).await?;
         self.lookahead.outlook(&self.endpoint, session, name, start).await
+    }
+
+    /// Returns the default character set that a database had at `from`, or an empty string if it is
+    /// unknown.
+    pub(crate) async fn database_charset(
+        &mut self,
+        database: &str,
+        from: &Location,
+    ) -> Result<String> {
+        let session = open(&mut self.session, &self.endpoint).await?;
+        self.lookahead.database_charset(&self.endpoint, session, database, from).await
     }
 
     /// Returns true if a statement that [`Self::outlook`] has read may have created the table.

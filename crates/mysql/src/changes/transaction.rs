@@ -97,13 +97,13 @@ impl Delivery<'_> {
         let layout = match &mapped.rows {
             MappedRows::Decoded(layout) => layout,
             MappedRows::Ignored => return Ok(()),
-            MappedRows::Unnamed { is_explained } => {
+            MappedRows::Unnamed(obstacle) => {
                 return self.tracker.unnamed_rows(
                     self.cx,
                     self.open,
                     event,
                     &mapped.name,
-                    *is_explained,
+                    *obstacle,
                 );
             }
         };

@@ -4,13 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::task::Background;
-use highwater_connector::Retry;
+use highwater_connector::{Fact, Retry};
 use tokio::sync::watch;
 
 use crate::catalog::server_log;
 use crate::error::Result;
 use crate::offset::Location;
 use crate::settings::Settings;
+use crate::source::Context;
+
+/// The name of the status fact that has the number of unread bytes.
+const BEHIND_BYTES: &str = "behind_bytes";
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -18,12 +22,16 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct Backlog {
     /// The end location of each binary log file. Empty if the last query for the file sizes failed.
     files: watch::Receiver<Vec<Location>>,
+    /// The location that the task last reported.
+    position: watch::Sender<Location>,
     _work: Background<()>,
 }
 
 impl Backlog {
-    pub(super) fn start(settings: &Arc<Settings>, files: Vec<Location>) -> Self {
-        let ((report, files), settings) = (watch::channel(files), Arc::clone(settings));
+    pub(super) fn start(cx: &Context, files: Vec<Location>) -> Self {
+        let ((report, files), settings) = (watch::channel(files), Arc::clone(&cx.settings));
+        let (position, reported) = watch::channel(Location::default());
+        let show = cx.fact_updater(BEHIND_BYTES);
         let work = Background::spawn(async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
@@ -31,17 +39,23 @@ impl Backlog {
                 // A rejected login is not repeated, because that could lock the account (rule R8).
                 let is_final = files.as_ref().is_err_and(|error| error.retry == Retry::Never);
                 report.send_replace(files.unwrap_or_default());
+                // A task that waits for the server or the log publishes no status itself.
+                let behind = bytes_after(&report.borrow(), &reported.borrow());
+                if let Some(bytes) = behind {
+                    show(bytes.to_string());
+                }
                 if is_final {
                     break;
                 }
             }
         });
-        Self { files, _work: work }
+        Self { files, position, _work: work }
     }
 
-    /// Returns the bytes from `at` to the end of the log as it was last measured.
-    pub(crate) fn bytes_after(&self, at: &Location) -> Option<u64> {
-        bytes_after(&self.files.borrow(), at)
+    /// Returns the status fact with the bytes from `at` to the end of the log as it was last measured.
+    pub(crate) fn fact(&self, at: &Location) -> Option<Fact> {
+        self.position.send_replace(at.clone());
+        bytes_after(&self.files.borrow(), at).map(|bytes| (BEHIND_BYTES, bytes.to_string()))
     }
 }
 

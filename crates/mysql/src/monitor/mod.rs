@@ -3,6 +3,7 @@
 
 mod backlog;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,10 +14,12 @@ use highwater_connector::Retry;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::error::Result;
+use crate::error::{Result, code};
+use crate::name::TableName;
 use crate::offset::Location;
-use crate::preflight::{self, Occasion};
+use crate::preflight::{self, Occasion, Report, cascade_notice};
 use crate::settings::Settings;
+use crate::source::Context;
 use backlog::Backlog;
 
 /// The minimum pause between two background runs of the preflight checks.
@@ -36,7 +39,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(30);
 /// The background work of a running task.
 pub(crate) struct Monitor {
     pub(crate) backlog: Backlog,
-    findings: watch::Receiver<Vec<String>>,
+    findings: watch::Receiver<Report>,
     ddl: Arc<Notify>,
     heartbeat_failure: watch::Receiver<Option<String>>,
     _work: Vec<Background<()>>,
@@ -44,24 +47,15 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     /// Starts the background monitoring tasks. `files` (the end of each binlog file) and `findings`
-    /// (the preflight warnings) are the initial values from startup.
-    pub(crate) fn start(
-        settings: &Arc<Settings>,
-        files: Vec<Location>,
-        findings: Vec<String>,
-    ) -> Self {
+    /// (the preflight report) are the initial values from startup.
+    pub(crate) fn start(cx: &Context, files: Vec<Location>, findings: Report) -> Self {
+        let settings = &cx.settings;
         let ((report, findings), ddl) = (watch::channel(findings), Arc::new(Notify::new()));
         let mut work =
             vec![Background::spawn(repeat_checks(Arc::clone(settings), Arc::clone(&ddl), report))];
         let (report, heartbeat_failure) = watch::channel(None);
         work.push(Background::spawn(run_heartbeat_query(Arc::clone(settings), report)));
-        Self {
-            backlog: Backlog::start(settings, files),
-            findings,
-            ddl,
-            heartbeat_failure,
-            _work: work,
-        }
+        Self { backlog: Backlog::start(cx, files), findings, ddl, heartbeat_failure, _work: work }
     }
 
     /// Updates `warnings` from the latest preflight check and heartbeat query. If `has_seen_ddl` is
@@ -70,16 +64,19 @@ impl Monitor {
         if has_seen_ddl {
             self.ddl.notify_one();
         }
-        warnings.replace("preflight", self.findings.borrow().iter().cloned());
+        warnings.replace("preflight", self.findings.borrow().warnings());
         warnings.replace("heartbeat", self.heartbeat_failure.borrow().clone());
+    }
+
+    /// Warns of the tables that foreign keys change. `tracked` has those that the logged DDL
+    /// reveals, and the preflight check adds those whose keys were not logged.
+    pub(crate) fn warn_of_cascades(&self, warnings: &mut Warnings, tracked: &BTreeSet<TableName>) {
+        let notice = cascade_notice(self.findings.borrow().cascading.union(tracked));
+        warnings.replace("cascades", notice.map(|what| format!("{}: {what}", code::CASCADE)));
     }
 }
 
-async fn repeat_checks(
-    settings: Arc<Settings>,
-    ddl: Arc<Notify>,
-    report: watch::Sender<Vec<String>>,
-) {
+async fn repeat_checks(settings: Arc<Settings>, ddl: Arc<Notify>, report: watch::Sender<Report>) {
     let mut pause = SHORTEST_PAUSE;
     loop {
         sleep(pause).await;
@@ -90,7 +87,7 @@ async fn repeat_checks(
                 .await
         };
         match check.await {
-            Ok(found) => drop(report.send_replace(found.warnings())),
+            Ok(found) => drop(report.send_replace(found)),
             // A rejected login is not repeated, because that could lock the account (rule R8).
             Err(error) if error.retry == Retry::Never => return,
             Err(_) => {}

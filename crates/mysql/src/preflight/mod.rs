@@ -5,7 +5,9 @@ pub(crate) mod move_plan;
 mod offset_edit;
 mod server_settings;
 mod tables;
+mod unlogged;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::{
@@ -21,6 +23,7 @@ use crate::name::TableName;
 use crate::offset::{Location, Offset, Start, is_debeziums};
 use crate::settings::Settings;
 pub(crate) use offset_edit::check_offset_change;
+pub(crate) use unlogged::cascade_notice;
 
 /// The situation in which the preflight checks run. It determines how strict the checks are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,15 +40,27 @@ pub(crate) enum Occasion {
 /// The errors and warnings that the preflight checks found.
 pub(crate) struct Report {
     pub(crate) variables: Variables,
+    /// The captured tables whose rows a foreign key can change without row events.
+    pub(crate) cascading: BTreeSet<TableName>,
     errors: Vec<ConnectorError>,
     findings: Vec<Finding>,
 }
 
 impl Report {
-    /// Returns the warning messages to show in the task's status.
+    /// Returns the warning messages to show in the task's status, except the one about
+    /// [`Self::cascading`].
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
+        let warnings = warnings.filter(|finding| finding.code != code::CASCADE);
         warnings.map(|finding| format!("{}: {}", finding.code, finding.what)).collect()
+    }
+
+    /// Turns the errors that have `code` into warnings, so that an existing connector still starts.
+    pub(crate) fn tolerate(&mut self, code: &str) {
+        for error in self.errors.extract_if(.., |error| error.code == code) {
+            let reason = "consumers' copies of the table are incomplete";
+            self.findings.push(warning(error.code, error.what, reason, error.remedy));
+        }
     }
 
     /// Fails if a check found an error. The returned error combines all problems that prevent a
@@ -75,7 +90,8 @@ pub(crate) async fn inspect(
     occasion: Occasion,
 ) -> Result<Report> {
     let variables = Variables::read(session).await?;
-    let mut report = Report { variables, errors: Vec::new(), findings: Vec::new() };
+    let mut report =
+        Report { variables, cascading: BTreeSet::new(), errors: Vec::new(), findings: Vec::new() };
     let status = match log_status(session).await {
         Err(error) if error.is_denied() => None,
         status => Some(status?),

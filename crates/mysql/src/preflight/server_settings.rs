@@ -236,6 +236,7 @@ mod tests {
             .chain(changed)
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let mut report = Report {
+            cascading: std::collections::BTreeSet::new(),
             variables: Variables(pairs.collect()),
             errors: Vec::new(),
             findings: Vec::new(),

@@ -9,7 +9,7 @@ use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::Engine;
 use highwater_database::mysql::{Connection, Row};
 
-use super::{Occasion, Report, cannot_select, denied, warning};
+use super::{Occasion, Report, cannot_select, denied, unlogged, warning};
 use crate::catalog::{self, DictionaryLookup};
 use crate::client::Endpoint;
 use crate::error::{Result, code};
@@ -53,12 +53,12 @@ pub(super) async fn check(
         ignored.contains(database) && only.is_empty()
             || !only.is_empty() && !only.contains(database)
     };
-    let unlogged: BTreeSet<&str> =
+    let omitted: BTreeSet<&str> =
         captured.iter().map(|name| name.database.as_str()).filter(is_unlogged).collect();
-    if !unlogged.is_empty() {
+    if !omitted.is_empty() {
         let what = format!(
             "the server does not log the changes of {}",
-            list(unlogged.into_iter().map(str::to_owned))
+            list(omitted.into_iter().map(str::to_owned))
         );
         let remedy = "remove binlog_do_db and binlog_ignore_db from the server's option file, and restart the server";
         report.errors.push(ConnectorError::stop(code::SETTING, ErrorKind::Source, what, remedy));
@@ -69,7 +69,7 @@ pub(super) async fn check(
         let remedy = "to capture it, add its full name to table.include.list";
         Finding::new(Severity::Note, code::TABLE, what, reason, remedy)
     }));
-    cascades(endpoint, session, report).await?;
+    unlogged::check(endpoint, session, is_first, report).await?;
     if is_first || endpoint.settings.shared.options.columns.names_columns() {
         columns(endpoint, session, &captured, is_first, report).await?;
     }
@@ -213,43 +213,5 @@ async fn columns(
             "set binlog_row_metadata to FULL",
         ));
     }
-    Ok(())
-}
-
-/// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without
-/// logging them. MySQL 9.6 logs them by default.
-async fn cascades(
-    endpoint: &Endpoint,
-    session: &mut Connection,
-    report: &mut Report,
-) -> Result<()> {
-    if report.variables.get("innodb_native_foreign_keys") == "OFF" {
-        return Ok(());
-    }
-    // MariaDB shows the rules only to users who may change the table.
-    let sql = "SELECT DISTINCT k.TABLE_SCHEMA, k.TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE k WHERE k.REFERENCED_TABLE_NAME IS NOT NULL";
-    let children =
-        session.query(sql).await?.into_iter().map(|row| TableName::new(row.text(0), row.text(1)));
-    let mut keys = Vec::new();
-    for name in children.filter(|name| endpoint.settings.filter.matches(name)) {
-        let created = session
-            .optional(&format!("SHOW CREATE TABLE {}", name.sql()))
-            .await?
-            .unwrap_or_default();
-        let acts =
-            |line: &&str| [" CASCADE", " SET NULL"].iter().any(|action| line.contains(action));
-        let constraints = created.iter().flat_map(|row| row.text(1).lines()).filter(acts);
-        let constraints = constraints
-            .filter_map(|line| line.trim().strip_prefix("CONSTRAINT ")?.split_once(" FOREIGN KEY"));
-        keys.extend(constraints.map(|(key, _)| format!("{} of {name}", key.trim_matches('`'))));
-    }
-    report.findings.extend((!keys.is_empty()).then(|| {
-        warning(
-            code::CASCADE,
-            format!("foreign key {} changes rows without logging them", list(keys)),
-            "consumers keep the child rows that a cascade deletes or updates",
-            "change the child rows in the application first, or give the consumer's copy the same foreign keys",
-        )
-    }));
     Ok(())
 }

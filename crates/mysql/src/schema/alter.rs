@@ -16,8 +16,8 @@ pub(super) fn is_same_name(left: &str, right: &str) -> bool {
 impl Column {
     /// Builds a column from its declaration in a DDL statement. The type is marked as uncertain if
     /// the declaration does not fully determine it. For example, a text column may inherit its
-    /// character set.
-    fn declared(name: &str, spec: &ColumnSpec) -> Self {
+    /// character set from the table, whose default is `table_charset`.
+    fn declared(name: &str, spec: &ColumnSpec, table_charset: &str) -> Self {
         let (type_name, default_arguments) = match spec.type_name.as_str() {
             "bool" | "boolean" => ("tinyint", "1"),
             "integer" => ("int", ""),
@@ -53,8 +53,27 @@ impl Column {
             Kind::Binary(_) => type_name.ends_with("binary") || type_name.ends_with("blob"),
             _ => false,
         };
+        let charset = match spec.type_name.as_str() {
+            _ if !matches!(kind, Kind::Text(_) | Kind::Enum(_) | Kind::Set(_)) => "",
+            "nchar" | "nvarchar" | "national" => "utf8mb3",
+            _ => spec.charset.as_deref().unwrap_or(table_charset),
+        };
+        let is_declared = match &kind {
+            _ if is_certain || charset == "binary" => false,
+            // `LONG` can begin a binary type.
+            Kind::Text(_) => spec.type_name != "long",
+            Kind::Enum(labels) | Kind::Set(labels) => {
+                let is_stored = |label: &String| label.is_ascii() || charset == "utf8mb4";
+                !spec.has_inexact_labels && labels.iter().all(is_stored)
+            }
+            // The type's name is unknown.
+            Kind::Binary(_) => false,
+            _ => true,
+        };
         Self {
             sql_type,
+            charset: charset.trim_start_matches("binary").to_owned(),
+            is_declared,
             is_nullable: spec.is_nullable.unwrap_or(!spec.is_auto_increment),
             is_auto_increment: spec.is_auto_increment,
             inputs: spec.inputs.clone(),
@@ -69,11 +88,13 @@ impl Definition {
     /// columns. `origin` identifies the statement, and determines the ids of new columns.
     pub(crate) fn altered(&self, alteration: &Alteration, origin: &str) -> Option<Self> {
         let mut new = Self { columns: Vec::new(), ..self.clone() };
+        new.charset = alteration.charset.as_ref().unwrap_or(&self.charset).clone();
+        new.foreign_keys = self.keys_after(alteration);
         // As in the server, every clause refers to the names from before the statement.
         for column in self.visible() {
             match alteration.edits.iter().find(|edit| edits(edit, column)) {
                 Some(ColumnEdit::Change { to, spec, .. }) => {
-                    new.columns.push(column.changed(to, spec.as_ref()));
+                    new.columns.push(column.changed(to, spec.as_ref(), &new.charset));
                 }
                 Some(_) => new.dropped_columns.extend(column.id.clone()),
                 None => new.columns.push(column.clone()),
@@ -97,11 +118,44 @@ impl Definition {
         new.row_end =
             self.row_end.as_ref().map(|end| self.name_in(&new, end).unwrap_or(end.clone()));
         new.columns.extend(self.columns.iter().filter(|column| column.is_hidden).cloned());
+        new.apply_versioning(alteration);
         for column in &mut new.columns {
             column.is_nullable &= !new.key.contains(&column.name);
-            column.is_uncertain |= is_unsettled_by(alteration, column);
+            if is_unsettled_by(alteration, column) {
+                column.doubt();
+            }
         }
         Some(new.linked())
+    }
+
+    /// Adds or removes system versioning, and the hidden columns that it may need.
+    fn apply_versioning(&mut self, alteration: &Alteration) {
+        let declared = alteration.edits.iter().find_map(|edit| match edit {
+            ColumnEdit::Add { name, spec, .. } if spec.is_row_end => Some(name),
+            _ => None,
+        });
+        if declared.is_some() || alteration.versioning == Some(false) {
+            self.remove_period();
+            self.row_end = declared.cloned();
+            self.key.retain(|name| Some(name) != declared);
+        } else if alteration.versioning.is_some() && self.row_end.is_none() {
+            self.add_implicit_period();
+        }
+    }
+
+    /// Returns the definition of a table that `CREATE TABLE … LIKE` copies from this one. `origin`
+    /// determines its ids.
+    pub(crate) fn copied(&self, origin: &str) -> Self {
+        let name_of = |id: &String| {
+            self.visible()
+                .find(|column| column.id.as_ref() == Some(id))
+                .map(|column| column.name.clone())
+        };
+        let mut copy = Self { has_listed_keys: false, ..self.clone() };
+        for column in &mut copy.columns {
+            column.inputs = column.inputs.iter().filter_map(name_of).collect();
+        }
+        copy.adopt(&Self::default(), origin)
     }
 
     /// Adds or moves a column as `edit` requires. This runs after drops and renames have been
@@ -114,7 +168,8 @@ impl Definition {
                 return Some(());
             }
             ColumnEdit::Add { name, spec, .. } => {
-                (Column { id: Some(new_id(&[origin, name])), ..Column::declared(name, spec) }, spec)
+                let column = Column::declared(name, spec, &self.charset);
+                (Column { id: Some(new_id(&[origin, name])), ..column }, spec)
             }
             ColumnEdit::Drop { name, is_conditional }
             | ColumnEdit::Change { from: name, is_conditional, .. }
@@ -166,6 +221,7 @@ impl Definition {
         let keeps_indexes = later
             .iter()
             .all(|next| next.primary_key.is_none() && !next.changes_unique_keys && !next.is_opaque)
+            && later.iter().all(|next| next.versioning.is_none())
             && self.key.iter().all(|name| self.name_in(&current, name).is_some());
         let indexed = if keeps_indexes { &current } else { self };
         let earlier_name = |name: &String| indexed.name_in(&refined, name);
@@ -174,6 +230,12 @@ impl Definition {
             indexed.key.iter().map(earlier_name).collect::<Option<_>>().unwrap_or_default();
         (refined.row_end, refined.has_prefix_key) = (row_end, indexed.has_prefix_key);
         refined.columns.extend(indexed.columns.iter().filter(|column| column.is_hidden).cloned());
+        if later.iter().all(|next| next.charset.is_none()) {
+            refined.charset.clone_from(&current.charset);
+        }
+        if !later.iter().any(|next| next.changes_foreign_keys) {
+            refined.foreign_keys = current.keys_in(&refined);
+        }
         Some(refined)
     }
 
@@ -213,6 +275,15 @@ impl Definition {
                     alteration.primary_key.is_some() || is_unsettled_by(alteration, &column);
                 definition.columns.push(column);
             }
+            match alteration.versioning {
+                Some(true) => definition.remove_period(),
+                Some(false) => definition.add_implicit_period(),
+                None => {}
+            }
+            if alteration.charset.is_some() {
+                definition.charset.clear();
+            }
+            definition.undo_keys(alteration);
         }
         Some(definition)
     }
@@ -236,9 +307,15 @@ impl Definition {
         }
         let id = prior.id.clone().or_else(|| Some(new_id(&[origin])));
         let Self { columns, key, has_prefix_key, row_end, is_untraced, .. } = self;
-        Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() }
-            .linked()
-            .suspecting(&suspects)
+        let mut adopted =
+            Self { id, columns, key, has_prefix_key, row_end, is_untraced, ..prior.clone() };
+        if self.has_listed_keys {
+            adopted.foreign_keys = self.foreign_keys;
+        }
+        if !self.charset.is_empty() {
+            adopted.charset = self.charset;
+        }
+        adopted.linked().suspecting(&suspects)
     }
 
     /// Resolves the `inputs` of each generated column from column names to column ids. Words that
@@ -263,6 +340,17 @@ impl Definition {
             && self.visible().zip(other.visible()).all(|(a, b)| is_same_name(&a.name, &b.name))
     }
 
+    /// Returns true if a statement may change the order of this table's keys.
+    pub(crate) fn is_reordered_by(&self, alteration: &Alteration) -> bool {
+        let key = self.key_indexes().into_iter().map(|index| &self.columns[index]);
+        key.filter(|column| column.has_text()).any(|column| {
+            let respecifies = |edit: &ColumnEdit| {
+                edits(edit, column) && matches!(edit, ColumnEdit::Change { spec: Some(_), .. })
+            };
+            alteration.converts_text || alteration.edits.iter().any(respecifies)
+        })
+    }
+
     /// Returns the column that has the id of `column`.
     pub(crate) fn by_id(&self, column: &Column) -> Option<&Column> {
         self.visible().find(|own| own.id.is_some() && own.id == column.id)
@@ -273,15 +361,15 @@ impl Definition {
         Some(other.by_id(&self.columns[self.position(name)?])?.name.clone())
     }
 
-    pub(super) fn position(&self, name: &str) -> Option<usize> {
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| !column.is_hidden && is_same_name(&column.name, name))
     }
 }
 
 impl Column {
-    fn changed(&self, name: &str, spec: Option<&ColumnSpec>) -> Self {
+    fn changed(&self, name: &str, spec: Option<&ColumnSpec>, table_charset: &str) -> Self {
         let Some(spec) = spec else { return Self { name: name.to_owned(), ..self.clone() } };
-        let mut column = Self { id: self.id.clone(), ..Self::declared(name, spec) };
+        let mut column = Self { id: self.id.clone(), ..Self::declared(name, spec, table_charset) };
         // MariaDB shows a display width that the statement need not have.
         if matches!(column.kind, Kind::Int { .. }) && column.kind == self.kind {
             column.sql_type.clone_from(&self.sql_type);
@@ -356,7 +444,8 @@ pub(super) mod tests {
                 "k=k a=a b=b",
             ),
             ("ADD t TIMESTAMP, ADD u TIMESTAMP NULL", "k=k a=a b=b t=new? u=new"),
-            ("ADD SYSTEM VERSIONING", "k=k? a=a? b=b?"),
+            ("ADD SYSTEM VERSIONING", "k=k a=a b=b row_start=new row_end=new"),
+            ("ADD PERIOD FOR p (a, b)", "k=k? a=a? b=b?"),
             ("DROP z", ""),
             ("ADD a INT", ""),
         ] {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alter::is_same_name;
 use crate::binlog::charset::Charsets;
+use crate::binlog::statement::ForeignKey;
 use crate::binlog::table_map::{MappedColumn, Storage, TableMap};
 
 /// The name prefix of the hidden columns that implement MariaDB's long unique keys.
@@ -102,12 +103,9 @@ impl Kind {
             S::Decimal { precision, scale } => Self::Decimal { precision, scale },
             S::Bit { bits } => Self::Bit(bits),
             S::Date => Self::Date,
-            S::Time { digits } => Self::Time(digits),
-            S::DateTime { digits } => Self::DateTime(digits),
-            S::Timestamp { digits } => Self::Timestamp(digits),
-            S::OldTime => Self::Time(0),
-            S::OldDateTime => Self::DateTime(0),
-            S::OldTimestamp => Self::Timestamp(0),
+            S::Time { digits } | S::OldTime { digits } => Self::Time(digits),
+            S::DateTime { digits } | S::OldDateTime { digits } => Self::DateTime(digits),
+            S::Timestamp { digits } | S::OldTimestamp { digits } => Self::Timestamp(digits),
             S::Fixed(size) if charset.is_empty() => Self::Binary(size),
             S::Varying { .. } if charset.is_empty() => Self::Binary(0),
             S::Fixed(_) | S::Varying { .. } => Self::Text(None),
@@ -190,6 +188,10 @@ pub(crate) struct Column {
     /// data dictionary was read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_uncertain: bool,
+    /// Whether a logged declaration determines how to decode the column's values, even though other
+    /// details of its type are uncertain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_declared: bool,
 }
 
 impl Column {
@@ -207,7 +209,21 @@ impl Column {
             is_auto_increment: false,
             inputs: Vec::new(),
             is_uncertain: false,
+            is_declared: false,
         }
+    }
+
+    /// Marks the column's type as possibly inaccurate in every detail.
+    pub(super) const fn doubt(&mut self) {
+        (self.is_uncertain, self.is_declared) = (true, false);
+    }
+
+    /// Returns true if this column and its table map entry determine the column's values.
+    fn decodes(&self, mapped: &MappedColumn) -> bool {
+        let lacks_charset = matches!(self.kind, Kind::Text(_))
+            && self.charset.is_empty()
+            && mapped.collation.is_none();
+        !self.is_uncertain || self.is_declared && !lacks_charset
     }
 
     /// Returns true if the column's values have a character set.
@@ -227,6 +243,7 @@ impl Column {
             charset: charset.to_owned(),
             is_nullable: mapped.is_nullable,
             is_hidden: name.starts_with(ROW_HASH),
+            is_uncertain: mapped.storage.is_old_temporal(),
             ..Self::new(name, Kind::of(mapped, charset, labels))
         })
     }
@@ -236,7 +253,23 @@ impl Column {
     fn confirmed(&self, seen: &Self, mapped: &MappedColumn) -> Option<Self> {
         use Kind as K;
         let has_labels = mapped.labels.is_some();
+        // MariaDB's JSON is an alias of LONGTEXT.
+        if self.is_declared
+            && self.kind == K::Json
+            && matches!(mapped.storage, Storage::Varying { .. })
+        {
+            let (sql_type, charset) = ("longtext".to_owned(), "utf8mb4".to_owned());
+            return Self { kind: K::Text(None), sql_type, charset, ..self.clone() }
+                .confirmed(seen, mapped);
+        }
         let fits = match (&self.kind, &seen.kind) {
+            (K::Time(_), K::Time(_))
+            | (K::DateTime(_), K::DateTime(_))
+            | (K::Timestamp(_), K::Timestamp(_))
+                if mapped.storage.is_old_temporal() =>
+            {
+                true
+            }
             (K::Int { bytes, is_unsigned }, K::Int { bytes: size, .. }) => {
                 bytes == size && mapped.is_unsigned.is_none_or(|logged| logged == *is_unsigned)
             }
@@ -257,7 +290,8 @@ impl Column {
             (own, other) => own == other,
         };
         let kind = if has_labels { &seen.kind } else { &self.kind };
-        let charset = if self.is_uncertain { &seen.charset } else { &self.charset };
+        let is_logged = mapped.collation.is_some();
+        let charset = if self.is_uncertain && is_logged { &seen.charset } else { &self.charset };
         let (kind, charset) = (kind.clone(), charset.clone());
         fits.then(|| Self { kind, charset, is_nullable: seen.is_nullable, ..self.clone() })
     }
@@ -309,6 +343,16 @@ pub struct Definition {
     /// through the logged DDL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_untraced: bool,
+    /// The character set of new text columns that name none. Empty if it is unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) charset: String,
+    /// The foreign keys whose actions change this table's rows without row events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) foreign_keys: Vec<ForeignKey>,
+    /// Whether `foreign_keys` was read from the data dictionary. MariaDB does not show the keys of
+    /// a locked table.
+    #[serde(skip)]
+    pub(crate) has_listed_keys: bool,
 }
 
 impl Definition {
@@ -319,8 +363,43 @@ impl Definition {
 
     /// Marks the type of every column as possibly inaccurate.
     pub(crate) fn uncertain(mut self) -> Self {
-        self.columns.iter_mut().for_each(|column| column.is_uncertain = true);
+        self.columns.iter_mut().for_each(Column::doubt);
         self
+    }
+
+    /// Returns true if every column is known well enough to decode rows whose table map has no names.
+    pub(crate) fn decodes(&self, map: &TableMap) -> bool {
+        self.columns
+            .iter()
+            .zip(&map.columns)
+            .all(|(own, mapped)| own.is_hidden || own.decodes(mapped))
+    }
+
+    /// Returns true if the rows after `map` have an old temporal format of an unknown size.
+    pub(crate) fn lacks_digits_for(&self, map: &TableMap) -> bool {
+        let mut pairs = self.columns.iter().zip(&map.columns);
+        pairs.any(|(own, mapped)| mapped.storage.is_old_temporal() && !own.decodes(mapped))
+    }
+
+    /// Returns true if MariaDB versions the table by transaction id. The server logs every write to
+    /// such a table as a statement.
+    pub(crate) fn is_versioned_by_transaction(&self) -> bool {
+        let row_end = self.row_end.as_ref().and_then(|name| self.index_of(name));
+        row_end.is_some_and(|index| matches!(self.columns[index].kind, Kind::Int { .. }))
+    }
+
+    /// Adds the hidden period columns of a system-versioned table that declares none.
+    pub(crate) fn add_implicit_period(&mut self) {
+        let hidden = |name| Column { is_hidden: true, ..Column::new(name, Kind::Timestamp(6)) };
+        let end = self.visible().count();
+        self.columns.splice(end..end, ["row_start", "row_end"].map(hidden));
+        self.row_end = Some("row_end".to_owned());
+    }
+
+    /// Removes the row end and the hidden period columns of system versioning.
+    pub(super) fn remove_period(&mut self) {
+        self.columns.retain(|column| !column.is_hidden || column.name.starts_with(ROW_HASH));
+        self.row_end = None;
     }
 
     pub(crate) fn index_of(&self, name: &str) -> Option<usize> {

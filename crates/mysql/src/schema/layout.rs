@@ -7,7 +7,7 @@ use highwater_cdc::source::{RowFault, SourceRow, SourceSettings};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
 use highwater_database::mysql::reader::{Malformed, Parsed, Reader, little_endian};
 
-use super::{Definition, Kind};
+use super::{Column, Definition, Kind};
 use crate::binlog::charset::{Charset, Charsets};
 use crate::binlog::rows::Field;
 use crate::binlog::table_map::Storage;
@@ -31,6 +31,13 @@ impl Layout {
             .iter()
             .map(|column| charsets.get(&column.charset).unwrap_or_default())
             .collect();
+        let completed = |(storage, column): (Storage, &Column)| match column.kind {
+            Kind::Time(digits) | Kind::DateTime(digits) | Kind::Timestamp(digits) => {
+                storage.with_digits(digits)
+            }
+            _ => storage,
+        };
+        let storage = storage.into_iter().zip(&definition.columns).map(completed).collect();
         let row_end = definition.row_end.as_ref().and_then(|name| definition.index_of(name));
         Self { definition, storage, charsets, row_end }
     }

@@ -4,9 +4,11 @@
 mod alter;
 mod conversion;
 mod definition;
+mod foreign_keys;
 mod layout;
 mod logical;
 mod suspects;
 
 pub(crate) use definition::{Column, Definition, Kind, ROW_HASH};
+pub(crate) use foreign_keys::rename_columns;
 pub(crate) use layout::{Image, Layout};

@@ -1,5 +1,7 @@
 //! Decides which tables are captured.
 
+use std::collections::BTreeSet;
+
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::source::{Name as _, name_filter};
 use highwater_connector::{Config, Problem};
@@ -13,6 +15,10 @@ const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance
 pub(crate) struct Filter {
     pub(crate) databases: NameFilter,
     pub(crate) tables: NameFilter,
+    /// The value of `table.exclude.list`, for remedies that extend it.
+    pub(crate) exclude_list: String,
+    /// The tables that are ignored because `snapshot.mode=initial_only` has finished with them.
+    pub(crate) finished: BTreeSet<TableName>,
     /// The signal table, which is captured whatever the lists say.
     signals: Option<String>,
 }
@@ -23,6 +29,8 @@ impl Filter {
         Ok(Self {
             databases: name_filter(config, "database")?,
             tables: name_filter(config, "table")?,
+            exclude_list: config.text("table.exclude.list").to_owned(),
+            finished: BTreeSet::new(),
             signals,
         })
     }
@@ -47,10 +55,11 @@ impl Filter {
     /// Returns true if the table matches the filter but is skipped as the work table of an online
     /// schema change. This applies only to tables that a wildcard selects.
     pub(crate) fn is_left_out(&self, name: &TableName) -> bool {
-        self.is_listed(name) && !self.matches(name)
+        self.is_listed(name) && self.is_work_table(name) && !self.is_signal_table(name)
     }
 
     pub(crate) fn matches(&self, name: &TableName) -> bool {
-        self.is_listed(name) && !self.is_work_table(name) || self.is_signal_table(name)
+        (self.is_listed(name) && !self.is_work_table(name) || self.is_signal_table(name))
+            && !self.finished.contains(name)
     }
 }

@@ -75,8 +75,8 @@ const IGNORED: &[Ignored] = &[
         "Ignored: rows that were rolled back are never delivered, whatever their number.",
     ),
     (
-        &["snapshot.max.threads", "snapshot.fetch.size", "min.row.count.to.stream.results"],
-        "Ignored: one connection reads a snapshot, in chunks of incremental.snapshot.chunk.size.",
+        &["snapshot.fetch.size", "min.row.count.to.stream.results"],
+        "Ignored: a snapshot is read in chunks of incremental.snapshot.chunk.size.",
     ),
     (
         &["database.connectionTimeZone", "database.serverTimezone", "driver.connectionTimeZone"],
@@ -157,7 +157,7 @@ fn login_keys() -> Vec<ConfigKey> {
 
 fn capture_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    use KeyType::{Boolean, Choice, List};
+    use KeyType::{Boolean, Choice, Int, List};
     const MODES: &[&str] = &[
         "initial",
         "initial_only",
@@ -185,6 +185,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// always: as when_needed, and the tables are read at every start. no_data, and the other values:
         /// tables are read only on request.
         "snapshot.mode": Choice(MODES), Some("initial"), High;
+        /// Connections that read consecutive chunks of a table in parallel. 0 counts as 1, and more than 32
+        /// as 32.
+        "snapshot.max.threads": Int { min: 0, max: 2_147_483_647 }, Some("1"), Medium;
         /// The response when a table changes without rows that can be delivered. snapshot: the table is read
         /// again. warn: the status reports the table as stale. fail: the task stops. Empty: snapshot, or warn
         /// with snapshot.mode no_data or with transforms; but a write in statement format stops the task.

@@ -24,6 +24,8 @@ pub struct Settings {
     /// The server ID under which the binary log is read. `None` selects a random ID.
     pub(crate) server_id: Option<u32>,
     pub(crate) filter: Filter,
+    /// The number of connections that read the chunks of a snapshot.
+    pub(crate) snapshot_threads: usize,
     pub(crate) is_bigint_precise: bool,
     pub(crate) has_schema_changes: bool,
     pub(crate) has_queries: bool,
@@ -53,6 +55,9 @@ impl Settings {
             login: login(config),
             server_id: u32::try_from(config.int("database.server.id")).ok().filter(|id| *id > 0),
             filter,
+            snapshot_threads: usize::try_from(config.int("snapshot.max.threads"))
+                .unwrap_or(1)
+                .clamp(1, 32),
             is_bigint_precise: config.text("bigint.unsigned.handling.mode") == "precise",
             has_schema_changes: config.flag("include.schema.changes"),
             has_queries: config.flag("include.query"),

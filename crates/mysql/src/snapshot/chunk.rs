@@ -1,6 +1,7 @@
 //! Decides which rows a chunk delivers, and which changes are delivered after it. No I/O.
 
 use super::Order;
+use super::boundary::Boundary;
 use crate::changes::{OwnedRow, Window, key_of, sort_key};
 use crate::schema::{Definition, Layout};
 use crate::tracking::{Job, Reach};
@@ -8,11 +9,13 @@ use crate::tracking::{Job, Reach};
 /// The size in bytes after which a chunk takes no more rows.
 pub(super) const MAX_CHUNK_BYTES: usize = 16 << 20;
 
-/// The rows of one query, in key order.
+/// The rows of one query or of consecutive queries, in key order.
 #[derive(Default)]
 pub(super) struct Fetched {
     pub(super) rows: Vec<OwnedRow>,
     pub(super) bytes: usize,
+    /// The key of the last row. `None` if there is no row, or its key cannot be decoded.
+    pub(super) last: Option<Boundary>,
     /// Whether the query reached the end of the table.
     pub(super) is_last: bool,
 }
@@ -23,6 +26,8 @@ pub(super) struct Chunk {
     pub(super) rows: Vec<OwnedRow>,
     /// The key after which the next chunk begins.
     pub(super) frontier: Option<Vec<String>>,
+    /// The stored bytes of the text columns of `frontier`.
+    pub(super) frontier_bytes: Vec<String>,
     /// The range of keys whose streamed changes are delivered after this chunk is written.
     pub(super) reach: Reach,
     pub(super) is_last: bool,
@@ -36,6 +41,15 @@ pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
 }
 
 impl Fetched {
+    /// Adds the rows of the query that continued after these rows.
+    pub(super) fn append(&mut self, mut next: Self) {
+        if !next.rows.is_empty() {
+            self.last = next.last;
+        }
+        self.rows.append(&mut next.rows);
+        (self.bytes, self.is_last) = (self.bytes + next.bytes, next.is_last);
+    }
+
     /// Returns the row limit for the next snapshot chunk. The limit is the number of rows that fill
     /// half of `MAX_CHUNK_BYTES`, at this chunk's average row size.
     pub(super) fn next_limit(&self) -> usize {
@@ -45,8 +59,8 @@ impl Fetched {
 
     /// Returns false if the snapshot would make no progress, because the next chunk would not start
     /// after this chunk.
-    pub(super) fn advances(&self, layout: &Layout, job: &Job) -> bool {
-        last_key(layout, &self.rows).map_or(self.is_last, |key| Some(key) != job.cursor.frontier)
+    pub(super) fn advances(&self, job: &Job) -> bool {
+        if self.last.is_none() { self.is_last } else { self.last != Boundary::stored(&job.cursor) }
     }
 
     /// Applies the changes that were logged during the query. Returns `None` if they removed all
@@ -54,6 +68,8 @@ impl Fetched {
     pub(super) fn merge(self, window: Window, layout: &Layout, job: &Job) -> Option<Chunk> {
         let (definition, is_last) = (&layout.definition, self.is_last);
         let frontier = last_key(layout, &self.rows);
+        // A key with text is never compared here, so such a frontier stays the last fetched key.
+        let frontier_bytes = self.last.map(|last| last.bytes).unwrap_or_default();
         let [after, last] = [&job.cursor.frontier, &frontier]
             .map(|key| key.as_deref().map(|key| sort_key(definition, key)));
         let in_range = |key: &[String]| {
@@ -75,7 +91,7 @@ impl Fetched {
             }
             (_, new) => Reach::UpTo(new.clone()?),
         };
-        Some(Chunk { rows, frontier, reach, is_last })
+        Some(Chunk { rows, frontier, frontier_bytes, reach, is_last })
     }
 }
 

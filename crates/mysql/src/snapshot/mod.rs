@@ -5,17 +5,21 @@
 //! are still to be read are left out, so that a row arrives either as read or as inserted. That needs
 //! keys that can be compared here. Otherwise all changes flow from the table's first record on.
 //!
-//! `schedule` and `chunk` make the decisions, `step` and `read` do the I/O, and `batch` writes the
+//! `schedule` and `chunk` make the decisions, `step`, `read` and `readers` do the I/O, and `batch` writes the
 //! records.
 
 mod batch;
+mod boundary;
 mod chunk;
 mod query;
 mod read;
+mod readers;
 pub(crate) mod request;
 mod schedule;
 mod step;
 
+pub(crate) use boundary::is_unambiguous;
 pub(crate) use query::Order;
+pub(crate) use readers::Readers;
 pub(crate) use schedule::Schedule;
 pub(crate) use step::Step;

@@ -4,6 +4,7 @@ use highwater_database::Engine;
 use highwater_database::mysql::fields;
 use highwater_database::mysql::reader::Parsed;
 
+use super::boundary::Boundary;
 use crate::binlog::rows::Field;
 use crate::changes::OwnedRow;
 use crate::name::TableName;
@@ -50,8 +51,8 @@ impl Order {
 }
 
 /// Formats a key value as an SQL literal. Comparing the column with this literal gives the same
-/// order as the column's index.
-fn key_literal(column: &Column, text: &str) -> String {
+/// order as the column's index. `hex` has the stored bytes of a text value, if they are known.
+fn key_literal(column: &Column, text: &str, hex: &str) -> String {
     let only = |text: &str, is_valid: fn(char) -> bool| {
         text.chars().filter(|letter| is_valid(*letter)).collect::<String>()
     };
@@ -60,6 +61,10 @@ fn key_literal(column: &Column, text: &str) -> String {
             only(text, |letter| matches!(letter, '0'..='9' | '-' | '.'))
         }
         Kind::Binary(_) => format!("X'{}'", only(text, |letter| letter.is_ascii_hexdigit())),
+        Kind::Text(_) if !hex.is_empty() => {
+            let charset = only(&column.charset, |letter| letter.is_ascii_alphanumeric());
+            format!("_{charset} X'{}'", only(hex, |letter| letter.is_ascii_hexdigit()))
+        }
         Kind::Enum(labels) => {
             labels.iter().position(|label| label == text).map_or(0, |at| at + 1).to_string()
         }
@@ -94,7 +99,23 @@ pub(super) fn select(
         }
         _ => Engine::MySql.quoted(&column.name),
     };
-    let list: Vec<String> = definition.columns.iter().enumerate().map(expression).collect();
+    select_list(name, definition.columns.iter().enumerate().map(expression).collect(), condition)
+}
+
+/// Returns the query for the keys of the rows that meet `condition`. Other columns are `NULL`.
+pub(super) fn select_keys(
+    name: &TableName,
+    definition: &Definition,
+    condition: Option<&str>,
+) -> String {
+    let expression = |column: &Column| match definition.key.contains(&column.name) {
+        true => Engine::MySql.quoted(&column.name),
+        false => "NULL".to_owned(),
+    };
+    select_list(name, definition.columns.iter().map(expression).collect(), condition)
+}
+
+fn select_list(name: &TableName, list: Vec<String>, condition: Option<&str>) -> String {
     format!(
         "SELECT {} FROM {} WHERE ({})",
         list.join(", "),
@@ -107,26 +128,28 @@ pub(super) fn select(
 pub(super) fn select_chunk(
     mut sql: String,
     definition: &Definition,
-    after: Option<&[String]>,
+    after: Option<&Boundary>,
     limit: usize,
 ) -> String {
     let key = definition.key_indexes();
     // The server uses no index for a comparison of rows.
-    let parts =
-        key.iter().map(|index| &definition.columns[*index]).zip(after.unwrap_or_default()).rev();
-    let later =
-        parts.fold(None, |rest: Option<String>, (column, text)| {
-            let (name, value) = (Engine::MySql.quoted(&column.name), key_literal(column, text));
-            let greater = match (&column.kind, value.parse::<usize>()) {
-                // The index of an ENUM serves only equality.
-                (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
-                    .fold("FALSE".to_owned(), |sql, later| sql + &format!(" OR {name} = {later}")),
-                _ => format!("{name} > {value}"),
-            };
-            Some(rest.map_or(greater.clone(), |rest| {
+    let texts = after.map(|after| &after.key[..]).unwrap_or_default();
+    let parts = key.iter().map(|index| &definition.columns[*index]).zip(texts).enumerate().rev();
+    let later = parts.fold(None, |rest: Option<String>, (nth, (column, text))| {
+        let hex = after.and_then(|after| after.bytes.get(nth)).map_or("", String::as_str);
+        let (name, value) = (Engine::MySql.quoted(&column.name), key_literal(column, text, hex));
+        let greater = match (&column.kind, value.parse::<usize>()) {
+            // The index of an ENUM serves only equality.
+            (Kind::Enum(labels), Ok(index)) => (index + 1..=labels.len())
+                .fold("FALSE".to_owned(), |sql, later| sql + &format!(" OR {name} = {later}")),
+            _ => format!("{name} > {value}"),
+        };
+        Some(
+            rest.map_or(greater.clone(), |rest| {
                 format!("{greater} OR {name} = {value} AND ({rest})")
-            }))
-        });
+            }),
+        )
+    });
     sql.extend(later.map(|later| format!(" AND ({later})")));
     let order: Vec<String> =
         definition.key.iter().map(|column| Engine::MySql.quoted(column)).collect();

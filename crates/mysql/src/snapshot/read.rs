@@ -1,5 +1,6 @@
 //! Queries a table, and orders its rows among the changes in the binary log.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::SnapshotMark;
@@ -9,10 +10,11 @@ use highwater_database::mysql::{ClientError, Connection, Flavor};
 
 use super::Step;
 use super::batch::Batch;
-use super::chunk::{Fetched, MAX_CHUNK_BYTES, is_exact};
-use super::query::{select, select_chunk, selected_row};
-use crate::binlog::rows::Field;
-use crate::catalog::{is_visible, log_end, snapshot_location};
+use super::boundary::Boundary;
+use super::chunk::is_exact;
+use super::query::{select, select_keys, selected_row};
+use super::readers::ChunkQuery;
+use crate::catalog::{is_locked, is_visible, log_end, snapshot_location, with_brief_wait};
 use crate::changes::Window;
 use crate::error::Result;
 use crate::name::TableName;
@@ -33,7 +35,7 @@ impl Step<'_> {
     /// again.
     pub(super) async fn read_chunk(
         &mut self,
-        layout: &Layout,
+        layout: &Arc<Layout>,
         mut job: Job,
     ) -> Result<bool, ClientError> {
         let (name, definition) = (self.name, &layout.definition);
@@ -43,18 +45,18 @@ impl Step<'_> {
             job = self.source.cx.jobs.job(name).cloned().unwrap_or_default();
         }
         self.open_window(layout).await?;
-        let MySqlSource { cx, schedule, tracker, .. } = &mut *self.source;
-        let limit = schedule.select(name).limit.min(cx.shared().chunk_rows);
-        let all = select(
-            name,
-            definition,
-            &Tracker::newest_shape(cx, name, definition),
-            job.condition.as_deref(),
-        );
-        let sql = select_chunk(all, definition, job.cursor.frontier.as_deref(), limit);
-        let fetched = fetch(tracker.catalog.session().await?, layout, &sql, limit).await?;
+        let MySqlSource { cx, schedule, tracker, readers, .. } = &mut *self.source;
+        let condition = job.condition.as_deref();
+        let query = ChunkQuery {
+            layout: Arc::clone(layout),
+            rows: select(name, definition, &Tracker::newest_shape(cx, name, definition), condition),
+            keys: select_keys(name, definition, condition),
+            limit: schedule.select(name).limit.min(cx.shared().chunk_rows),
+        };
+        let fetched =
+            readers.fetch(&mut tracker.catalog, query, Boundary::stored(&job.cursor)).await?;
         schedule.select(name).limit = fetched.next_limit();
-        if !fetched.advances(layout, &job) {
+        if !fetched.advances(&job) {
             let why = "a key cannot be decoded, or does not sort as it compares";
             return Err(ClientError::Server(0, why.to_owned()));
         }
@@ -71,6 +73,7 @@ impl Step<'_> {
             batch.row(cx, layout, row, last.filter(|_| left == 0)).await?;
         }
         batch.job.cursor.frontier = chunk.frontier;
+        batch.job.cursor.frontier_bytes = chunk.frontier_bytes;
         batch.end(cx, chunk.is_last)?;
         Ok(true)
     }
@@ -98,13 +101,17 @@ impl Step<'_> {
         };
         drop(lock);
         // From here on DDL waits, so the definition cannot change.
-        reader.query(&format!("SELECT 1 FROM {} LIMIT 1", name.sql())).await?;
+        let flavor = reader.flavor;
+        reader
+            .query(&with_brief_wait(flavor, &format!("SELECT 1 FROM {} LIMIT 1", name.sql())))
+            .await?;
         self.source.run_to(&point).await?;
         if !self.close_window(job).is_some_and(|window| is_exact || window.is_quiet()) {
             return Ok(false);
         }
         let shape = Tracker::newest_shape(&self.source.cx, name, definition);
-        reader.start(&select(name, definition, &shape, job.condition.as_deref())).await?;
+        let sql = select(name, definition, &shape, job.condition.as_deref());
+        reader.start(&with_brief_wait(flavor, &sql)).await?;
         self.source.cx.jobs.change_job(name, restart);
         let mut next = reader.next_row().await?;
         let last = if next.is_some() { Some(self.last_mark(job).await?) } else { None };
@@ -178,14 +185,13 @@ impl Step<'_> {
             };
             let condition = other.condition.as_deref().unwrap_or("TRUE");
             let sql = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 1", name.sql());
-            if tracker
-                .catalog
-                .session()
-                .await?
-                .optional(&sql)
-                .await?
-                .is_some_and(|rows| !rows.is_empty())
+            let session = tracker.catalog.session().await?;
+            let may_have_rows = match session.optional(&with_brief_wait(session.flavor, &sql)).await
             {
+                Err(error) if is_locked(&error) => true,
+                rows => rows?.is_some_and(|rows| !rows.is_empty()),
+            };
+            if may_have_rows {
                 return Ok(SnapshotMark::LastOfTable);
             }
         }
@@ -213,24 +219,4 @@ impl Step<'_> {
         }
         Ok(None)
     }
-}
-
-async fn fetch(
-    session: &mut Connection,
-    layout: &Layout,
-    sql: &str,
-    limit: usize,
-) -> Result<Fetched, ClientError> {
-    let (mut fetched, mut count) = (Fetched::default(), 0);
-    session.start(sql).await?;
-    while let Some(row) = session.next_row().await? {
-        count += 1;
-        if fetched.bytes < MAX_CHUNK_BYTES {
-            let row = selected_row(layout, &row)?;
-            fetched.bytes += row.iter().map(Field::size).sum::<usize>();
-            fetched.rows.push(row);
-        }
-    }
-    fetched.is_last = count < limit && count == fetched.rows.len();
-    Ok(fetched)
 }

@@ -4,7 +4,7 @@ use highwater_cdc::source::{Name as _, check_partial_read};
 use highwater_cdc::task::request::{Arguments, invalid, table_named};
 use highwater_connector::Retry;
 
-use crate::catalog::{self, DictionaryLookup, Variables};
+use crate::catalog::{self, DictionaryLookup, Variables, is_locked, with_brief_wait};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::settings::Settings;
@@ -35,9 +35,12 @@ pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Resul
         };
         check_partial_read(arguments, name, !definition.key.is_empty())?;
         if let Some(condition) = &arguments.condition {
-            let trial = session
-                .query(&format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", name.sql()))
-                .await;
+            let sql = format!("SELECT 1 FROM {} WHERE ({condition}) LIMIT 0", name.sql());
+            let trial = match session.query(&with_brief_wait(session.flavor, &sql)).await {
+                // The snapshot itself reports a wrong condition once the lock is released.
+                Err(error) if is_locked(&error) => Ok(Vec::new()),
+                trial => trial,
+            };
             trial.map_err(highwater_connector::ConnectorError::from).map_err(
                 |error| match error.retry {
                     Retry::Never => invalid(

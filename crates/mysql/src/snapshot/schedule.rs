@@ -1,6 +1,6 @@
 //! Decides which table is read next, and when a failed attempt is repeated. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use highwater_cdc::source::Jobs;
@@ -13,6 +13,9 @@ const FIRST_CHUNK_ROWS: usize = 256;
 
 /// The number of failed attempts after which a table without a key is briefly locked.
 const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
+
+/// The pause before the snapshot of a locked table is tried again.
+const LOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The in-memory state of the table snapshot in progress. It is not kept across restarts.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub(crate) struct Schedule {
     reading: Option<Reading>,
     /// The tables that wait for all others, because they change too often to be read now.
     deferred: BTreeSet<TableName>,
+    /// The tables that another session has locked, each with the time of its next attempt.
+    locked: BTreeMap<TableName, Instant>,
 }
 
 impl Schedule {
@@ -47,7 +52,10 @@ impl Schedule {
     pub(crate) fn next(&mut self, jobs: &Jobs<TableName, Cursor>) -> Option<TableName> {
         self.reading.take_if(|reading| jobs.job(&reading.name).is_none());
         self.deferred.retain(|name| jobs.job(name).is_some());
-        let mut names = jobs.runnable().map(|(name, _)| name);
+        self.locked.retain(|name, _| jobs.job(name).is_some());
+        let is_due =
+            |name: &&TableName| self.locked.get(*name).is_none_or(|until| *until <= Instant::now());
+        let mut names = jobs.runnable().map(|(name, _)| name).filter(is_due);
         let name =
             names.clone().find(|name| !self.deferred.contains(*name)).or_else(|| names.next())?;
         let waits = self.current(name).is_some_and(|reading| reading.not_before > Instant::now());
@@ -82,6 +90,26 @@ impl Schedule {
         if is_read_whole && reading.failures > ATTEMPTS_WITHOUT_LOCK + 1 {
             self.deferred.insert(name.clone());
         }
+    }
+
+    /// Lets the other tables go first, because another session has locked this one.
+    pub(super) fn wait_for_lock(&mut self, name: &TableName) {
+        // Many locked tables must not take up all of the task's time.
+        let factor = 1 + u32::try_from(self.locked.len() / 8).unwrap_or(0);
+        self.locked.insert(name.clone(), Instant::now() + LOCK_PAUSE * factor);
+    }
+
+    /// Forgets that a table is locked. Returns true if it was.
+    pub(super) fn take_locked(&mut self, name: &TableName) -> bool {
+        self.locked.remove(name).is_some()
+    }
+
+    /// Returns the warning that names the tables whose snapshots wait for a lock.
+    pub(crate) fn lock_notice(&self) -> Option<String> {
+        let names: Vec<String> = self.locked.keys().map(ToString::to_string).collect();
+        (!names.is_empty()).then(|| {
+            format!("the snapshot of {} waits for another session's table lock", names.join(", "))
+        })
     }
 
     /// Returns the reason that a table's job makes no progress, for the status.

@@ -1,5 +1,7 @@
 //! Takes one step of a snapshot job, and handles its failure.
 
+use std::sync::Arc;
+
 use highwater_cdc::source::{Cleanup, Ending, Stamp, after_last_row};
 use highwater_connector::{ConnectorError, Retry};
 use highwater_database::mysql::ClientError;
@@ -7,6 +9,7 @@ use highwater_database::mysql::ClientError;
 use super::Order;
 use super::batch::Batch;
 use super::read::LOCK_WARNING;
+use crate::catalog::{is_locked, probe};
 use crate::error::Result;
 use crate::name::TableName;
 use crate::output::{SourceBlock, Table};
@@ -26,6 +29,9 @@ impl Step<'_> {
     /// Runs the next step of the table's snapshot. Returns false if the snapshot made no progress.
     pub(crate) async fn run(mut self) -> Result<bool> {
         let name = self.name;
+        if self.is_still_locked().await? {
+            return Ok(false);
+        }
         let MySqlSource { cx, schedule, .. } = &mut *self.source;
         if schedule.current(name).is_none() {
             // The keys that a restart found belong to one table.
@@ -57,7 +63,7 @@ impl Step<'_> {
             return self.failed(error).await.map(|()| false);
         };
         let is_read_whole = Order::of(&definition) == Order::None;
-        let layout = tracker.catalog.layout(definition, Vec::new()).await?;
+        let layout = Arc::new(tracker.catalog.layout(definition, Vec::new()).await?);
         let outcome = match is_read_whole {
             true => self.read_whole(&layout, &job).await,
             false => self.read_chunk(&layout, job).await,
@@ -70,9 +76,25 @@ impl Step<'_> {
                 return Ok(true);
             }
             Ok(false) => self.source.schedule.retry_later(name, is_read_whole),
+            Err(error) if is_locked(&error) => self.source.schedule.wait_for_lock(name),
             Err(error) => self.failed(error).await?,
         }
         Ok(false)
+    }
+
+    /// Returns true if another session still has the lock that ended the table's last query.
+    async fn is_still_locked(&mut self) -> Result<bool> {
+        let MySqlSource { schedule, tracker, .. } = &mut *self.source;
+        if !schedule.take_locked(self.name) {
+            return Ok(false);
+        }
+        match probe(tracker.catalog.session().await?, self.name).await {
+            Err(error) if is_locked(&error) => schedule.wait_for_lock(self.name),
+            Err(ClientError::Broken(error)) => return Err(error),
+            // The snapshot's own query reports any other error.
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
     /// Reads to the end of the binary log, then compares the table's definition with the data

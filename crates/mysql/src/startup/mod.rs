@@ -1,5 +1,6 @@
 //! Checks the server, finds the start position, and lists the tables. Uses every other folder.
 
+mod added_tables;
 mod recovery;
 
 use std::sync::Arc;
@@ -15,9 +16,10 @@ use crate::monitor::Monitor;
 use crate::offset::resume::ServerLog;
 use crate::offset::{Offset, Start};
 use crate::preflight::{self, Occasion};
-use crate::snapshot::Schedule;
+use crate::snapshot::{Readers, Schedule};
 use crate::source::{Context, MySqlSource};
 use crate::tracking::{Captured, Era, Tracker, Vantage, queue_again};
+pub(crate) use added_tables::has_added_tables;
 
 /// The binary log, opened at the point from which the task continues.
 struct Opened {
@@ -33,12 +35,24 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     let stored = preflight::stored_offset(&settings, stored)?;
     let mut session = settings.login.connect().await?;
     let occasion = if stored.is_none() { Occasion::FirstStart } else { Occasion::Restart };
-    let report = preflight::inspect(&settings, &mut session, occasion).await?;
+    let mut report = preflight::inspect(&settings, &mut session, occasion).await?;
+    if cx.output.history.tables().next().is_some() {
+        // The connector is not new, but starts over.
+        report.tolerate(code::MERGE);
+    }
     report.check()?;
     let endpoint = Endpoint::new(&settings, &session, report.variables.folds_case());
     let log = server_log(&mut session).await?;
-    let Opened { offset, start, dump } = open_log(&endpoint, &log, stored.as_ref()).await?;
-    let doubt = stored.as_ref().filter(|_| !offset.is_first).and_then(|stored| log.doubt(stored));
+    let mut skipped_to = None;
+    if let Some(stored) = &stored
+        && added_tables::is_finished(&mut cx, stored).await
+    {
+        skipped_to = Some(Offset { state: stored.state, is_first: false, ..log.first_offset() });
+    }
+    let Opened { offset, start, dump } =
+        open_log(&endpoint, &log, skipped_to.as_ref().or(stored.as_ref())).await?;
+    let is_resumed = !offset.is_first && skipped_to.is_none();
+    let doubt = stored.as_ref().filter(|_| is_resumed).and_then(|stored| log.doubt(stored));
     cx.warnings.replace("position", doubt);
     let is_other_server = stored.as_ref().is_some_and(|stored| stored.server != offset.server);
     match stored {
@@ -47,9 +61,16 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
         Some(stored) if is_other_server || stored.is_first != offset.is_first => {
             cx.begin(Offset { partial: None, ..offset }, true).await
         }
+        Some(stored) if skipped_to.is_some() && stored.location > Some(log.end()) => {
+            cx.begin(offset, true).await
+        }
         Some(_) => cx.resume(offset).await,
     }
     .map_err(advise_on_lost_state)?;
+    if skipped_to.is_some() {
+        added_tables::finish_stored_tables(&mut cx);
+    }
+    added_tables::ignore_finished_tables(&mut cx);
 
     let era = Era::of(&cx.output.history, &log.end(), is_other_server);
     let mut tracker = Tracker::new(Catalog::new(endpoint, &mut session).await?, era);
@@ -68,12 +89,13 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
             queue_again(&mut cx, &name, "snapshot.mode is always");
         }
     }
-    let monitor = Monitor::start(&settings, log.files, report.warnings());
+    let monitor = Monitor::start(&cx, log.files, report);
     Ok(MySqlSource {
         cx,
         log: LogReader::new(dump, progress),
         tracker,
         schedule,
+        readers: Readers::new(settings.snapshot_threads),
         monitor,
         is_described: false,
     })

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::error::Result;
 use crate::output::topic;
 use crate::schema::Definition;
-use crate::snapshot::{Order, Schedule};
+use crate::snapshot::{Order, Schedule, is_unambiguous};
 use crate::source::Context;
 use crate::tracking::{Began, Intent, Job, Known, Reach, table_read};
 
@@ -86,7 +86,7 @@ fn continue_after(
         .iter()
         .map(text)
         .collect::<Option<Vec<_>>>()
-        .filter(|_| Order::of(definition) != Order::None);
+        .filter(|key| Order::of(definition) != Order::None && is_unambiguous(definition, key));
     if op == "snapshot_end" || key.is_some() {
         job.rows += rows;
         job.cursor
@@ -101,7 +101,7 @@ fn continue_after(
         {
             job.cursor.reach = Reach::UpTo(key.clone());
         }
-        job.cursor.frontier = Some(key);
+        (job.cursor.frontier, job.cursor.frontier_bytes) = (Some(key), Vec::new());
     } else if op == "snapshot_begin" && is_exact && job.condition.is_none() {
         job.cursor.reach = intent.reach;
     }

@@ -96,6 +96,7 @@ impl Tracker {
                 definition.restricted.extend(definition.columns[index].id.clone());
             }
         }
+        self.note_foreign_keys(cx, name, known.as_mut());
         self.maps.forget(name);
         cx.state.set_table(name, known);
     }

@@ -20,7 +20,7 @@ pub enum Known {
     /// The table's exact definition at the current position in the binary log.
     Exact(Definition),
     /// A definition whose column types or names may be inaccurate at the current binlog position.
-    /// It is used only to add details to table map events that carry column names.
+    /// It decodes rows whose table map has no names only if declarations determine their values.
     Later(Definition),
     /// The table's definition could not be read. Only state stored by release 0.2.0 has this
     /// variant.
@@ -127,7 +127,10 @@ impl Known {
                 own.refined(&[], listed).is_some_and(|listed| {
                     let [old, new] = [own, &listed]
                         .map(|table| table.columns.iter().map(|column| &column.inputs));
-                    old.eq(new) && is_equivalent(own, &listed)
+                    old.eq(new)
+                        && own.charset == listed.charset
+                        && own.foreign_keys == listed.foreign_keys
+                        && is_equivalent(own, &listed)
                 })
             }
             (Self::Sequence, listed) => *listed == DictionaryLookup::Sequence,

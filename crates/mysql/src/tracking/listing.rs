@@ -92,7 +92,9 @@ impl Tracker {
         for name in stored.cloned().collect::<BTreeSet<_>>() {
             let (prior, origin) = (described_table(cx, &name), vantage.id_origin(cx, &name));
             let known = cx.state.tables().get(&name);
-            if !cx.settings.filter.matches(&name) {
+            if cx.settings.filter.finished.contains(&name) {
+                cx.state.set_table(&name, None);
+            } else if !cx.settings.filter.matches(&name) {
                 cx.state.set_table(&name, None);
                 cx.jobs.remove(&name);
             } else if let Some(known) = known {

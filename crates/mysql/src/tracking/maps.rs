@@ -25,6 +25,9 @@ use crate::source::Context;
 /// The shortest time between two dictionary lookups for a table that the server keeps reopening.
 const RECHECK_PAUSE: Duration = Duration::from_secs(2);
 
+/// The reason reported for rows whose size is unknown because of MariaDB's old temporal format.
+pub(super) const OLD_FORMAT: &str = "it has a column in the old temporal format, and was altered or dropped before the column's precision was read";
+
 /// A captured table as one table map describes it.
 #[derive(Debug)]
 pub(crate) struct Mapped {
@@ -39,16 +42,24 @@ pub(crate) enum MappedRows {
     Decoded(Box<Layout>),
     /// The rows belong to a sequence and are not delivered.
     Ignored,
-    /// The column names could not be determined. `is_explained` is true if a change to the table
-    /// accounts for this. Otherwise the rows contradict the data dictionary.
-    Unnamed {
-        is_explained: bool,
-    },
+    /// The columns could not be determined.
+    Unnamed(Obstacle),
+}
+
+/// The reason that the columns of row events cannot be determined.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Obstacle {
+    /// The table changed again before its definition was read.
+    LaterChange,
+    /// The table changed again, and only its definition has the size of an old temporal column.
+    OldFormat,
+    /// The rows contradict the data dictionary.
+    Mismatch,
 }
 
 struct Cached {
     mapped: Arc<Mapped>,
-    /// The table id from the table map event, kept only if the event has no column names. An
+    /// The table id from the table map event, kept only if the event is incomplete. An
     /// unlogged `ALTER TABLE` changes this id, but may leave the rest of the event unchanged.
     number: Option<u64>,
     /// The time of the last data dictionary lookup that a changed table id caused.
@@ -106,7 +117,7 @@ impl Tracker {
         // Boxed, so that the future of every event does not have to hold this rare one.
         let rows = Box::pin(self.columns(cx, open, &name, &map)).await?;
         let mapped = Arc::new(Mapped { name, rows, table: OnceLock::new() });
-        let number = (!map.has_names()).then_some(head.id);
+        let number = (!map.is_complete()).then_some(head.id);
         let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked };
         self.maps.0.insert(event.body[6..].into(), cached);
         Ok(Some(mapped))
@@ -140,6 +151,12 @@ impl Tracker {
         }
         match (found.rows, outlook) {
             _ if cx.state.tables().get(name) == Some(&Known::Sequence) => Ok(MappedRows::Ignored),
+            (Some(definition), _) if definition.lacks_digits_for(map) => {
+                Ok(MappedRows::Unnamed(Obstacle::OldFormat))
+            }
+            (None, _) if map.has_names() && !map.is_complete() => {
+                Ok(MappedRows::Unnamed(Obstacle::OldFormat))
+            }
             (Some(definition), _) => {
                 let storage = map.columns.iter().map(|column| column.storage).collect();
                 self.catalog
@@ -155,7 +172,12 @@ impl Tracker {
             (None, outlook) => {
                 let changes_later =
                     !is_listed && outlook.is_none_or(|found| !found.later.is_empty());
-                Ok(MappedRows::Unnamed { is_explained: found.is_ambiguous || changes_later })
+                let is_explained = found.is_ambiguous || changes_later;
+                Ok(MappedRows::Unnamed(if is_explained {
+                    Obstacle::LaterChange
+                } else {
+                    Obstacle::Mismatch
+                }))
             }
         }
     }
@@ -196,22 +218,35 @@ impl Tracker {
         open: &mut Open,
         event: &Event,
         name: &TableName,
-        is_explained: bool,
+        obstacle: Obstacle,
     ) -> Result<()> {
-        let (reason, handling) = match is_explained {
-            true => (
+        // Consumers have no earlier rows of a table that came and went, and it will have no later ones.
+        let is_short_lived = self.short_lived.contains(name);
+        let fallback = if is_short_lived { ChangeHandling::Warn } else { ChangeHandling::Fail };
+        let (reason, handling) = match obstacle {
+            Obstacle::LaterChange => (
                 "it was altered or dropped before its columns were read",
-                cx.shared().handling(ChangeHandling::Fail),
+                cx.shared().handling(fallback),
             ),
-            false => (
+            Obstacle::OldFormat => (OLD_FORMAT, cx.shared().handling(fallback)),
+            Obstacle::Mismatch => (
                 "its rows do not fit the dictionary",
                 cx.shared().change_handling.unwrap_or(ChangeHandling::Fail),
             ),
         };
-        let what = format!(
-            "rows of {name} at {} cannot be decoded, because {reason}, and binlog_row_metadata was not FULL",
-            open.start
+        let mut what =
+            format!("rows of {name} at {} cannot be decoded, because {reason}", open.start);
+        what.extend(
+            (obstacle != Obstacle::OldFormat).then_some(", and binlog_row_metadata was not FULL"),
         );
+        if is_short_lived && handling == ChangeHandling::Warn {
+            // The drop clears the warnings whose subject is the table.
+            let text = format!(
+                "{}: the rows of {name}, which has been dropped, could not be decoded and are left out",
+                code::LAYOUT
+            );
+            self.notice(cx, code::LAYOUT, format!("rows of {name}"), text);
+        }
         self.leave_out(
             cx,
             open,
@@ -234,7 +269,7 @@ fn compare(
     origin: &str,
 ) -> Comparison {
     let fit = |known: &Known| {
-        let own = known.traced().filter(|_| map.has_names() || matches!(known, Known::Exact(_)))?;
+        let own = known.traced().filter(|own| map.has_names() || own.decodes(map))?;
         let rows = Definition::of_map(map, Some(own), charsets)?;
         rows.has_names_of(own).then(|| rows.adopt(own, origin))
     };
@@ -245,7 +280,7 @@ fn compare(
         Drift::Altered(new) => {
             let rows = fit(&new);
             let differ = |(old, new): (&Definition, &Definition)| !old.decodes_like(new);
-            if !map.has_names() && found.rows.as_ref().zip(rows.as_ref()).is_some_and(differ) {
+            if !map.is_complete() && found.rows.as_ref().zip(rows.as_ref()).is_some_and(differ) {
                 return Comparison { is_ambiguous: true, ..Comparison::default() };
             }
             if rows.is_some() {

@@ -6,6 +6,7 @@
 //! `stale` tell consumers about the results.
 
 mod describe;
+mod foreign_keys;
 mod known;
 mod listing;
 mod maps;
@@ -13,6 +14,7 @@ mod plan;
 mod stale;
 mod state;
 mod statements;
+mod writes;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Instant;
@@ -37,6 +39,12 @@ pub(crate) struct Tracker {
     maps: maps::Cache,
     /// The work tables of online schema changes that exist and are not captured.
     work_tables: BTreeSet<TableName>,
+    /// The captured tables whose rows a foreign key can change without row events.
+    pub(crate) cascading: BTreeSet<TableName>,
+    /// The captured tables whose creation was read in this run, and that have since been dropped.
+    short_lived: BTreeSet<TableName>,
+    /// The names of the temporary tables that sessions in statement format have created.
+    temporary: BTreeSet<TableName>,
     /// The warnings about past events, oldest first.
     notices: VecDeque<stale::Notice>,
     /// The table whose snapshot chunk is being read. It is cleared if the table changes other than
@@ -54,6 +62,9 @@ impl Tracker {
             era,
             maps: maps::Cache::default(),
             work_tables: BTreeSet::new(),
+            cascading: BTreeSet::new(),
+            short_lived: BTreeSet::new(),
+            temporary: BTreeSet::new(),
             notices: VecDeque::new(),
             undisturbed: None,
             has_seen_ddl: false,

@@ -47,9 +47,7 @@ impl Plan {
     ) {
         match effect {
             Effect::Create { may_exist: true, .. } if existing.any(|other| *other == name) => {}
-            Effect::Create { may_exist, columns } => {
-                // With IF NOT EXISTS, the columns may be those of a table that was not created.
-                let columns = columns.filter(|_| !may_exist);
+            Effect::Create { columns, .. } => {
                 let change = self.reset(name, Fate::Created { has_columns: columns.is_some() });
                 change.alteration = columns.unwrap_or_default();
             }
@@ -68,7 +66,8 @@ impl Plan {
             Effect::Truncate => self.entry(name).is_truncated = true,
             Effect::ReplaceRows => self.entry(name).replaces_rows = true,
             Effect::Alter(alteration) => self.entry(name).alteration = alteration,
-            Effect::Write | Effect::Call => {}
+            Effect::Write | Effect::WriteColumn(_) | Effect::Call => {}
+            Effect::CreateTemporary | Effect::AlterDatabase => {}
         }
     }
 
@@ -126,7 +125,7 @@ impl TableChange {
     /// the earlier definition `source`. Returns `None` if these do not determine it.
     pub(crate) fn predict(&self, source: Option<&Known>, origin: &str) -> Option<Definition> {
         match self.fate {
-            Fate::Created { has_columns: true } => {
+            Fate::Created { has_columns: true } if self.alteration.template.is_none() => {
                 let empty = Definition::default().adopt(&Definition::default(), origin);
                 empty.altered(&self.alteration, origin)
             }

@@ -10,6 +10,8 @@ use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Ending, NoRow, patch_command};
 use highwater_connector::{ConnectorError, ErrorKind};
 
+use super::maps::OLD_FORMAT;
+use super::writes::SESSION_FORMAT;
 use super::{Cursor, Job, Reach, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::error::{Result, code};
@@ -64,8 +66,16 @@ impl Stale {
 
     fn into_error(self) -> ConnectorError {
         let prevention = match self.code {
+            code::LAYOUT if self.reason == OLD_FORMAT => {
+                "; to prevent this, rebuild old tables with ALTER TABLE … FORCE"
+            }
             code::LAYOUT => "; to prevent this, set binlog_row_metadata to FULL",
-            code::STATEMENT_LOGGED => "; to prevent this, have every session use binlog_format=ROW",
+            code::STATEMENT_LOGGED if self.reason == SESSION_FORMAT => {
+                "; to prevent this, have every session use binlog_format=ROW"
+            }
+            code::STATEMENT_LOGGED => {
+                "; to prevent this, exclude the table or version it by timestamps"
+            }
             _ => "",
         };
         let command = patch_command("table.change.handling.mode=snapshot");
@@ -181,6 +191,7 @@ impl Tracker {
     ) -> Result<()> {
         self.store(cx, name, None);
         self.disturb(name);
+        self.short_lived.remove(name);
         end_jobs(cx, name);
         cx.warnings.clear_subject(name);
         cx.output.topics.release(&name.to_string());

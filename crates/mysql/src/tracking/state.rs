@@ -1,11 +1,12 @@
 //! MySQL's fields in the state topic (rule P9). Their JSON is a stored format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::source::{self, SourceSettings, TableRead};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
+use crate::name::TableName;
 use crate::schema::Definition;
 
 /// The part of the connector's stored state that is not specific to one captured table.
@@ -21,6 +22,10 @@ pub struct Header {
     /// They keep their ids, so that the columns stay hidden if the table is captured again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) departed: BTreeMap<String, Definition>,
+    /// The tables that `snapshot.mode=initial_only` had read before it skipped to the end of the
+    /// log, in order to read an added table. Their later changes were not delivered.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) finished: BTreeSet<TableName>,
 }
 
 /// The range of a table's keys whose changes are delivered. Rows with other keys are left for the
@@ -81,6 +86,10 @@ pub struct Cursor {
     pub(crate) began: Option<Began>,
     /// The key of the last row that is delivered.
     pub(crate) frontier: Option<Vec<String>>,
+    /// The stored bytes of the text columns of `frontier`, in hexadecimal. Other columns have an
+    /// empty string. The list is empty if the bytes are not known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) frontier_bytes: Vec<String>,
     pub(crate) reach: Reach,
     pub(crate) intent: Option<Intent>,
     /// Whether all rows are delivered, so that only the tombstones of vanished keys remain to be
@@ -120,7 +129,6 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::name::TableName;
     use crate::offset::Offset;
     use crate::source::MySqlSource;
 

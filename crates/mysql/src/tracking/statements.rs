@@ -2,7 +2,6 @@
 
 use highwater_cdc::Op;
 use highwater_cdc::schema::{SchemaChange, new_id};
-use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{Name as _, NoRow, TableJobs};
 use highwater_connector::TableDescription;
 
@@ -13,10 +12,10 @@ use super::stale::{Stale, end_jobs, is_withheld, queue_first};
 use super::{Cursor, Known, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
-use crate::catalog::DictionaryLookup;
+use crate::catalog::{DictionaryLookup, Outlook};
 use crate::error::{Result, code};
 use crate::name::TableName;
-use crate::offset::Start;
+use crate::offset::{Location, Start};
 use crate::output::{Ddl, Open, Table};
 use crate::schema::Definition;
 use crate::source::Context;
@@ -54,10 +53,15 @@ impl Tracker {
         };
         let (mut plan, mut writes, mut has_values) = (Plan::default(), Vec::new(), false);
         for (name, effect) in effects {
-            if matches!(effect, Effect::Write | Effect::Call) {
+            if matches!(effect, Effect::Write | Effect::WriteColumn(_) | Effect::Call) {
                 writes.push((name, effect));
                 continue;
             }
+            if effect == Effect::CreateTemporary {
+                self.note_temporary(name);
+                continue;
+            }
+            self.follow_parent(cx, &name, &effect);
             has_values |= matches!(effect, Effect::Create { .. } | Effect::Alter(_));
             self.has_seen_ddl |= cx.settings.filter.has_database(&name.database);
             self.follow_work_tables(cx, &name, &effect);
@@ -78,7 +82,7 @@ impl Tracker {
         for change in plan.0.iter().filter(|change| change.is_gone()) {
             self.follow_removal(cx, statement, change, plan.successor(&change.name))?;
         }
-        self.follow_writes(cx, statement, &writes)
+        self.follow_writes(cx, statement.open, event, &writes)
     }
 
     fn follow_work_tables(&mut self, cx: &Context, name: &TableName, effect: &Effect) {
@@ -131,7 +135,14 @@ impl Tracker {
         }
         let key = |known: &Known| known.traced().map(|definition| definition.key.clone());
         // A snapshot's progress is a key, and its marks have the table's name.
-        if change.is_renamed() || source.as_ref().and_then(key) != key(&settled.known) {
+        let is_reordered = source
+            .as_ref()
+            .and_then(Known::traced)
+            .is_some_and(|table| table.is_reordered_by(&change.alteration));
+        if change.is_renamed()
+            || is_reordered
+            || source.as_ref().and_then(key) != key(&settled.known)
+        {
             cx.jobs.change_job(name, restart);
         }
         self.disturb(name);
@@ -170,13 +181,53 @@ impl Tracker {
         // A new table that the user may not read is reported at its first row.
         let is_denied =
             outlook.as_ref().is_some_and(|found| found.current == DictionaryLookup::Denied);
-        let predicted = change.predict(source, &origin).filter(|_| source.is_some() || !is_denied);
+        let is_created = matches!(change.fate, Fate::Created { .. });
+        let is_unchanged = outlook.as_ref().is_some_and(|found| found.later.is_empty());
+        let predicted = match is_created && !is_unchanged {
+            true => self.predict_created(cx, change, &open.end, &origin).await?,
+            false => change.predict(source, &origin),
+        };
+        let predicted = predicted.filter(|_| source.is_some() || !is_denied);
+        if is_created && outlook.is_none() && !cx.output.history.knows(&name.to_string()) {
+            self.short_lived.insert(name.clone());
+        }
         let prior = match source.and_then(Known::definition) {
             Some(prior) => prior.clone(),
             None if change.source() == Some(name) => described_table(cx, name),
             None => Definition::default(),
         };
         Ok(Known::settle(predicted, &prior, outlook.as_ref(), &origin))
+    }
+
+    /// Derives the definition of a table that was created at `at`, and has since been altered or
+    /// dropped. The statement may leave details to the database's defaults or to another table.
+    async fn predict_created(
+        &mut self,
+        cx: &mut Context,
+        change: &TableChange,
+        at: &Location,
+        origin: &str,
+    ) -> Result<Option<Definition>> {
+        let Some(template) = &change.alteration.template else {
+            let mut change = change.clone();
+            if change.alteration.charset.as_ref().is_none_or(String::is_empty) {
+                change.alteration.charset =
+                    Some(self.catalog.database_charset(&change.name.database, at).await?);
+            }
+            return Ok(change.predict(None, origin));
+        };
+        if let Some(stored) = cx.state.tables().get(template).and_then(Known::traced) {
+            return Ok(Some(stored.copied(origin)));
+        }
+        Ok(match self.catalog.outlook(template, &Start::File(at.clone(), None)).await? {
+            Some(Outlook { current: DictionaryLookup::Table(current), later, .. }) => {
+                current.before(&later).map(|table| {
+                    Definition { has_listed_keys: false, ..table }
+                        .adopt(&Definition::default(), origin)
+                })
+            }
+            _ => None,
+        })
     }
 
     /// Writes the `ddl`, truncate and schema change records for a statement whose table still
@@ -287,54 +338,6 @@ impl Tracker {
             cx.output.description(&resolved.description, open.after(open.index));
         }
         resolved.change
-    }
-
-    /// Responds to writes and function calls that were logged as text instead of row events.
-    fn follow_writes(
-        &mut self,
-        cx: &mut Context,
-        Statement { open, event, .. }: &mut Statement<'_>,
-        writes: &[(TableName, Effect)],
-    ) -> Result<()> {
-        const REASON: &str = "a session with binlog_format=STATEMENT or MIXED wrote to it";
-        if writes.is_empty() {
-            return Ok(());
-        }
-        let (tables, filter, code) =
-            (cx.state.tables(), &cx.settings.filter, code::STATEMENT_LOGGED);
-        let written = writes.iter().map(|(name, _)| name).filter(|name| tables.contains_key(name));
-        let mut names: Vec<TableName> = written.cloned().collect();
-        if names.is_empty() {
-            // A function, or a view that the lists match, may write any table of its database.
-            let may_be_written = |table: &&TableName| {
-                writes.iter().any(|(name, effect)| {
-                    name.database == table.database
-                        && (*effect == Effect::Call || filter.matches(name))
-                })
-            };
-            names.extend(tables.keys().filter(may_be_written).cloned());
-        }
-        if names.is_empty() && writes.iter().any(|(name, _)| filter.has_database(&name.database)) {
-            let text = format!(
-                "{code}: a session logs statements, so what its triggers and views write to captured tables is lost"
-            );
-            self.notice(cx, code, "", text);
-        }
-        let handling = cx.shared().change_handling.unwrap_or(ChangeHandling::Fail);
-        for name in &names {
-            let what = format!(
-                "the changes of table {name} at {} are not in the binary log: {REASON}",
-                open.start
-            );
-            self.leave_out(
-                cx,
-                open,
-                event,
-                name,
-                Stale { code, reason: REASON.to_owned(), what, handling },
-            )?;
-        }
-        Ok(())
     }
 }
 

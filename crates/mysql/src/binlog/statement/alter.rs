@@ -1,8 +1,8 @@
 //! Reads the clauses of `ALTER TABLE` and the column list of `CREATE TABLE`.
 
-use super::Effect;
 use super::lexer::{Token, names_in};
 use super::parser::Parser;
+use super::{Effect, ForeignKey};
 use crate::name::TableName;
 
 /// The bits of `STRICT_TRANS_TABLES` and `STRICT_ALL_TABLES` in `sql_mode`.
@@ -25,6 +25,20 @@ pub(crate) struct Alteration {
     pub(crate) is_opaque: bool,
     /// Whether the statement ran in strict mode. Otherwise values that do not fit are replaced.
     pub(crate) is_strict: bool,
+    /// The table's new default character set, which is empty if the statement does not name it.
+    pub(crate) charset: Option<String>,
+    /// Whether the table is system-versioned afterwards, if the statement changes that.
+    pub(crate) versioning: Option<bool>,
+    /// The new foreign keys that have an action.
+    pub(crate) added_keys: Vec<ForeignKey>,
+    /// The names of the dropped constraints, which may be foreign keys.
+    pub(crate) dropped_keys: Vec<String>,
+    /// Whether a foreign key may be added or dropped.
+    pub(crate) changes_foreign_keys: bool,
+    /// The table whose columns `CREATE TABLE … LIKE` copies.
+    pub(crate) template: Option<TableName>,
+    /// The tables that hold the rows of a `MERGE` table.
+    pub(crate) members: Vec<TableName>,
 }
 
 impl Alteration {
@@ -34,6 +48,15 @@ impl Alteration {
             && self.primary_key.is_none()
             && !self.converts_text
             && !self.is_opaque
+            && self.versioning.is_none()
+    }
+
+    /// Lists the columns that the statement renames, each with its old and its new name.
+    pub(crate) fn renames(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.edits.iter().filter_map(|edit| match edit {
+            ColumnEdit::Change { from, to, .. } if from != to => Some((from, to)),
+            _ => None,
+        })
     }
 }
 
@@ -74,6 +97,12 @@ pub(crate) struct ColumnSpec {
     pub(crate) placement: Option<Placement>,
     /// The names in the expression of a generated column.
     pub(crate) inputs: Vec<String>,
+    /// The character set that the declaration names.
+    pub(crate) charset: Option<String>,
+    /// Whether the `ENUM` or `SET` labels in `arguments` may differ from the stored ones.
+    pub(crate) has_inexact_labels: bool,
+    /// Whether the column is declared `AS ROW END`, for system versioning.
+    pub(crate) is_row_end: bool,
     has_default: bool,
     is_generated: bool,
 }
@@ -91,6 +120,15 @@ struct Clauses {
     alteration: Alteration,
     replaces_rows: bool,
     new_name: Option<TableName>,
+}
+
+/// Returns the text of a word, a quoted name or a string.
+fn text_of(token: Token<'_>) -> String {
+    match token {
+        Token::Word(word) => word.to_owned(),
+        Token::Quoted(text) | Token::Literal(text) => text,
+        Token::Symbol(_) => String::new(),
+    }
 }
 
 impl<'a> Parser<'a> {
@@ -123,9 +161,23 @@ impl<'a> Parser<'a> {
     /// Reads the columns and keys of `CREATE TABLE`. Returns `None` if they are not listed.
     pub(super) fn column_list(&mut self) -> Option<Alteration> {
         let mut clauses = Clauses::default();
-        clauses.alteration.is_opaque = self.mentions("VERSIONING");
-        (self.eat("(") && !self.eat("LIKE")).then_some(())?;
+        if self.eat("LIKE") || self.eat_phrase("( LIKE") {
+            return Some(Alteration { template: Some(self.table()?), ..Alteration::default() });
+        }
+        // A column can also have this clause, which then applies to the table.
+        let before = self.lexer.clone();
+        while self.lexer.next().is_some() {
+            if self.eat_phrase("WITH SYSTEM VERSIONING") {
+                clauses.alteration.versioning = Some(true);
+            }
+        }
+        self.lexer = before;
+        self.eat("(").then_some(())?;
         self.elements(&mut clauses, false)?;
+        self.table_options(&mut clauses);
+        while self.eat(",") {
+            self.table_options(&mut clauses);
+        }
         Some(clauses.alteration)
     }
 
@@ -165,6 +217,7 @@ impl<'a> Parser<'a> {
             });
         } else if self.eat_phrase("CONVERT TO") {
             clauses.alteration.converts_text = true;
+            self.table_options(clauses);
         } else {
             self.storage_clause(clauses)?;
         }
@@ -176,9 +229,17 @@ impl<'a> Parser<'a> {
             clauses.replaces_rows = true;
         } else if self.eat("PRIMARY") {
             clauses.alteration.primary_key.get_or_insert_default();
-        } else if self.eat_phrase("SYSTEM VERSIONING") || self.eat_phrase("PERIOD FOR") {
-            return None;
-        } else if self.eat("INDEX KEY CONSTRAINT") {
+        } else if self.eat_phrase("SYSTEM VERSIONING") {
+            clauses.alteration.versioning = Some(false);
+        } else if self.eat_phrase("PERIOD FOR") {
+            clauses.alteration.is_opaque |= !self.eat("SYSTEM_TIME");
+        } else if self.is_next("FOREIGN CONSTRAINT") {
+            clauses.alteration.changes_unique_keys |= self.eat("CONSTRAINT");
+            clauses.alteration.changes_foreign_keys = true;
+            self.eat_phrase("FOREIGN KEY");
+            self.eat_phrase("IF EXISTS");
+            clauses.alteration.dropped_keys.extend(self.identifier());
+        } else if self.eat("INDEX KEY") {
             clauses.alteration.changes_unique_keys = true;
         } else if !self.eat(NOT_COLUMNS) {
             let (name, is_conditional) = self.existing_column()?;
@@ -201,20 +262,50 @@ impl<'a> Parser<'a> {
             clauses.replaces_rows = true;
             self.affect(Effect::ReplaceRows);
         } else {
-            // Table options need no comma between them.
-            while let Some(token) = self.token_of_element() {
-                let is = |keyword: &str| match &token {
-                    Token::Word(word) => word.eq_ignore_ascii_case(keyword),
-                    Token::Quoted(text) | Token::Literal(text) => {
-                        text.eq_ignore_ascii_case(keyword)
-                    }
-                    Token::Symbol(_) => false,
-                };
-                clauses.replaces_rows |= is("BLACKHOLE");
-                (!is("VERSIONING")).then_some(())?;
-            }
+            self.table_options(clauses);
         }
         Some(())
+    }
+
+    /// Reads table options up to the next comma. They need no comma between them.
+    fn table_options(&mut self, clauses: &mut Clauses) {
+        loop {
+            if let Some(charset) = self.charset() {
+                clauses.alteration.charset = Some(charset);
+            } else if self.eat_phrase("WITH SYSTEM VERSIONING") {
+                clauses.alteration.versioning = Some(true);
+            } else if self.eat_phrase("UNION = (") || self.eat_phrase("UNION (") {
+                while !self.eat(")")
+                    && let Some(member) = self.table()
+                {
+                    clauses.alteration.members.push(member);
+                    self.eat(",");
+                }
+            } else if let Some(token) = self.token_of_element() {
+                clauses.replaces_rows |= text_of(token).eq_ignore_ascii_case("BLACKHOLE");
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// Reads a `CHARACTER SET` or `COLLATE` clause if one comes next. Returns the character set that
+    /// it selects, which is empty for `DEFAULT`.
+    fn charset(&mut self) -> Option<String> {
+        let is_collation = self.eat("COLLATE");
+        let is_clause = is_collation
+            || self.eat("CHARSET")
+            || self.eat_phrase("CHARACTER SET")
+            || self.eat_phrase("CHAR SET");
+        is_clause.then(|| self.eat("="))?;
+        let name = text_of(self.lexer.next()?).to_ascii_lowercase();
+        match name.split('_').next()? {
+            // MariaDB's newer collations apply to whichever character set is in effect.
+            "default" | "uca1400" if is_collation => self.charset(),
+            "default" => Some(String::new()),
+            "utf8" => Some("utf8mb3".to_owned()),
+            charset => Some(charset.to_owned()),
+        }
     }
 
     /// Reads the name of a column, and whether `IF EXISTS` precedes it.
@@ -252,20 +343,27 @@ impl<'a> Parser<'a> {
     fn element(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
         let alteration = &mut clauses.alteration;
         let is_constraint = self.eat("CONSTRAINT");
+        let mut constraint = None;
         if is_constraint {
             self.eat_phrase("IF NOT EXISTS");
-            let before = self.lexer.clone();
-            match self.eat("PRIMARY UNIQUE FOREIGN CHECK") {
-                true => self.lexer = before,
-                false => drop(self.identifier()),
+            if !self.is_next("PRIMARY UNIQUE FOREIGN CHECK") {
+                constraint = self.identifier();
             }
         }
         if self.eat("PRIMARY") {
             alteration.primary_key = Some(self.key_columns()?);
         } else if self.eat("UNIQUE") {
             alteration.changes_unique_keys = true;
-        } else if self.eat_phrase("SYSTEM VERSIONING") || self.eat_phrase("PERIOD FOR") {
-            return None;
+        } else if self.eat("FOREIGN") {
+            alteration.changes_foreign_keys = true;
+            alteration
+                .added_keys
+                .extend(self.foreign_key(constraint).filter(ForeignKey::has_action));
+        } else if self.eat_phrase("SYSTEM VERSIONING") {
+            alteration.versioning = Some(true);
+        } else if self.eat_phrase("PERIOD FOR") {
+            // The columns of an application's period become NOT NULL.
+            alteration.is_opaque |= !self.eat("SYSTEM_TIME");
         } else if !is_constraint
             && !self.eat(NOT_COLUMNS)
             && !self.eat_phrase("VECTOR INDEX")
@@ -282,7 +380,8 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    fn key_columns(&mut self) -> Option<Vec<String>> {
+    /// Reads a list of column names in parentheses.
+    pub(super) fn key_columns(&mut self) -> Option<Vec<String>> {
         self.seek("(").then_some(())?;
         let mut names = vec![self.identifier()?];
         while self.seek(",") {
@@ -297,27 +396,29 @@ impl<'a> Parser<'a> {
         let mut spec = ColumnSpec { type_name, ..ColumnSpec::default() };
         self.eat("PRECISION");
         if self.eat("(") {
-            while !self.eat(")") {
-                match self.lexer.next()? {
-                    Token::Word(number) => spec.arguments.push(number.to_owned()),
-                    Token::Literal(label) | Token::Quoted(label) => spec.arguments.push(label),
-                    Token::Symbol(_) => {}
-                }
-            }
+            self.type_arguments(&mut spec)?;
         }
         let mut is_serial = spec.type_name == "serial";
-        while let Some(token) = self.token_of_element() {
+        loop {
+            while let Some(charset) = self.charset() {
+                spec.charset = Some(charset);
+            }
+            let Some(token) = self.token_of_element() else { break };
             let Token::Word(word) = token else { continue };
             match word.to_ascii_lowercase().as_str() {
                 "unsigned" | "zerofill" => spec.is_unsigned = true,
                 "not" if self.eat("NULL") => spec.is_nullable = Some(false),
                 "null" => spec.is_nullable = Some(true),
                 "default" => spec.has_default |= !self.eat("NULL"),
+                "ascii" => spec.charset = Some("latin1".to_owned()),
+                "unicode" => spec.charset = Some("ucs2".to_owned()),
+                "byte" => spec.charset = Some("binary".to_owned()),
                 "as" => {
                     let text = self.lexer.rest;
                     self.token_of_element();
                     spec.inputs = names_in(&text[..text.len() - self.lexer.rest.len()]);
                     spec.is_generated = true;
+                    spec.is_row_end = self.eat("END");
                 }
                 "auto_increment" => spec.is_auto_increment = true,
                 "serial" => is_serial = true,
@@ -331,8 +432,9 @@ impl<'a> Parser<'a> {
                 }
                 "first" => spec.placement = Some(Placement::First),
                 "after" => spec.placement = Some(Placement::After(self.identifier()?)),
-                "references" => drop(self.table()),
-                // The action of a foreign key, or the character set.
+                // MySQL 8 ignores a key in this form, so only the dictionary can confirm it.
+                "references" => alteration.changes_foreign_keys |= self.table().is_some(),
+                // The action of a foreign key.
                 "set" => drop(self.lexer.next()),
                 "partition" => break,
                 _ => {}
@@ -341,6 +443,23 @@ impl<'a> Parser<'a> {
         spec.is_auto_increment |= is_serial;
         alteration.changes_unique_keys |= is_serial;
         Some(spec)
+    }
+
+    /// Reads the numbers or labels of a type, up to and including the closing parenthesis.
+    fn type_arguments(&mut self, spec: &mut ColumnSpec) -> Option<()> {
+        let text = self.lexer.rest;
+        while !self.eat(")") {
+            let token = self.lexer.next()?;
+            // The server removes trailing spaces, and converts hexadecimal labels.
+            spec.has_inexact_labels |= matches!(token, Token::Word(_))
+                || matches!(&token, Token::Literal(label) if label.ends_with(' '));
+            if !matches!(token, Token::Symbol(_)) {
+                spec.arguments.push(text_of(token));
+            }
+        }
+        // The lexer does not translate escapes such as `\n`.
+        spec.has_inexact_labels |= text[..text.len() - self.lexer.rest.len()].contains('\\');
+        Some(())
     }
 
     /// Returns the next token of a list's element, and skips anything in parentheses. Returns `None`

@@ -32,6 +32,14 @@ impl Parser<'_> {
         is_match
     }
 
+    /// Returns true if [`Self::eat`] would consume the next token.
+    pub(super) fn is_next(&mut self, choices: &str) -> bool {
+        let before = self.lexer.clone();
+        let is_match = self.eat(choices);
+        self.lexer = before;
+        is_match
+    }
+
     /// Consumes these keywords if all of them come next, in this order.
     pub(super) fn eat_phrase(&mut self, phrase: &str) -> bool {
         let before = self.lexer.clone();
@@ -105,9 +113,15 @@ impl Parser<'_> {
             return None;
         }
         if self.eat("WITH") {
-            self.writes("SET WHERE");
-        } else if self.eat("CREATE") {
+            self.skip_with()?;
+        }
+        if self.eat("CREATE") {
             self.create()?;
+        } else if self.eat_phrase("ALTER DATABASE") || self.eat_phrase("ALTER SCHEMA") {
+            // The database's name is optional, so the next word may be a keyword.
+            for database in [Some(self.database.to_owned()), self.identifier()].iter().flatten() {
+                self.effects.push((self.named(database, ""), Effect::AlterDatabase));
+            }
         } else if self.eat("ALTER") {
             self.alter()?;
         } else if self.eat("DROP") {
@@ -129,30 +143,13 @@ impl Parser<'_> {
         } else if self.eat("LOAD") && self.seek("TABLE") {
             self.affect(Effect::Write);
         } else if self.eat("UPDATE") {
-            self.writes("SET");
+            self.update();
         } else if self.eat("DELETE") {
-            self.writes("WHERE ORDER LIMIT RETURNING");
+            self.delete();
         } else if self.eat("SELECT DO CALL") {
             self.affect(Effect::Call);
         }
         Some(())
-    }
-
-    /// Records a write to every name before one of the keywords in `end`, assuming that each name
-    /// is a table.
-    fn writes(&mut self, end: &str) {
-        const KEYWORDS: &str = "UPDATE DELETE FROM USING LOW_PRIORITY QUICK IGNORE JOIN INNER LEFT RIGHT CROSS \
-                                OUTER ON AS AND OR PARTITION SELECT";
-        let mut depth = 0_usize;
-        while self.lexer.clone().next().is_some() && (depth > 0 || !self.eat(end)) {
-            if self.eat("(") {
-                depth += 1;
-            } else if self.eat(")") {
-                depth = depth.saturating_sub(1);
-            } else if !self.eat(KEYWORDS) {
-                self.affect(Effect::Write);
-            }
-        }
     }
 
     fn create(&mut self) -> Option<()> {
@@ -162,6 +159,10 @@ impl Parser<'_> {
         }
         if self.seek_index(false) {
             return Some(());
+        }
+        if self.eat_phrase("TEMPORARY TABLE") {
+            self.skip("IF NOT EXISTS");
+            return self.affect(Effect::CreateTemporary).map(drop);
         }
         let is_sequence = self.eat("SEQUENCE");
         (is_sequence || self.eat("TABLE")).then_some(())?;

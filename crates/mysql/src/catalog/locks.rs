@@ -1,0 +1,33 @@
+//! Limits how long a query waits for another session's table lock. While the task waits, it delivers
+//! the changes of no table.
+
+use highwater_database::mysql::{ClientError, Connection, Flavor};
+
+use crate::name::TableName;
+
+/// Returns true for the error of a query that gave up waiting for a lock.
+pub(crate) const fn is_locked(error: &ClientError) -> bool {
+    // The second number is that of MySQL's `MAX_EXECUTION_TIME`.
+    matches!(error, ClientError::Server(1205 | 3024, _))
+}
+
+/// Rewrites a `SELECT` statement so that it waits at most a second for a lock.
+pub(crate) fn with_brief_wait(flavor: Flavor, select: &str) -> String {
+    match flavor {
+        Flavor::MariaDb => format!("SET STATEMENT lock_wait_timeout = 1 FOR {select}"),
+        Flavor::MySql => {
+            select.replacen("SELECT", "SELECT /*+ SET_VAR(lock_wait_timeout = 1) */", 1)
+        }
+    }
+}
+
+/// Opens a table without reading a row, and fails at once if it is locked. MySQL can also report a
+/// lock if it is merely slow.
+pub(crate) async fn probe(session: &mut Connection, name: &TableName) -> Result<(), ClientError> {
+    let select = match session.flavor {
+        Flavor::MariaDb => "SET STATEMENT lock_wait_timeout = 0 FOR SELECT",
+        // MySQL's `lock_wait_timeout` is at least a second.
+        Flavor::MySql => "SELECT /*+ MAX_EXECUTION_TIME(50) */",
+    };
+    session.query(&format!("{select} * FROM {} LIMIT 0", name.sql())).await.map(drop)
+}

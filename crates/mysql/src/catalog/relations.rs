@@ -1,0 +1,106 @@
+//! Reads the links through which a write to one table changes another without row events: foreign
+//! keys with an action, and the members of `MERGE` tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::KeyAction;
+use highwater_database::Engine;
+use highwater_database::mysql::{Connection, Flavor, Row};
+
+use super::locks::is_locked;
+use crate::binlog::statement::{Alteration, ForeignKey, created_table};
+use crate::error::Result;
+use crate::name::TableName;
+
+/// Returns true if the server logs the rows that foreign keys change, as MySQL 9.6 does by default.
+pub(crate) async fn logs_cascades(session: &mut Connection) -> Result<bool> {
+    let rows = session.optional("SELECT @@innodb_native_foreign_keys").await?;
+    Ok(rows.iter().flatten().any(|row| row.text(0) == "0"))
+}
+
+/// Lists the tables that have a foreign key.
+pub(crate) async fn child_tables(
+    session: &mut Connection,
+    folds_case: bool,
+) -> Result<BTreeSet<TableName>> {
+    let sql = "SELECT DISTINCT TABLE_SCHEMA, TABLE_NAME FROM information_schema.KEY_COLUMN_USAGE \
+               WHERE REFERENCED_TABLE_NAME IS NOT NULL";
+    let name = |row: &Row| TableName::new(row.text(0), row.text(1)).folded(folds_case);
+    Ok(session.query(sql).await?.iter().map(name).collect())
+}
+
+/// Reads a table's foreign keys whose actions the server does not log. Returns `None` if the table
+/// is locked, or the user may not see them.
+pub(crate) async fn foreign_keys(
+    session: &mut Connection,
+    name: &TableName,
+) -> Result<Option<Vec<ForeignKey>>> {
+    // MariaDB's `information_schema` shows the actions only to users who may change the table.
+    if session.flavor == Flavor::MariaDb {
+        return Ok(shown_table(session, name).await?.map(|table| table.added_keys));
+    }
+    let [database, table] = [&name.database, &name.table].map(|name| Engine::MySql.literal(name));
+    let sql = format!(
+        "SELECT CONSTRAINT_NAME, k.REFERENCED_TABLE_SCHEMA, k.REFERENCED_TABLE_NAME, COLUMN_NAME, \
+         REFERENCED_COLUMN_NAME, DELETE_RULE, UPDATE_RULE FROM information_schema.KEY_COLUMN_USAGE k \
+         JOIN information_schema.REFERENTIAL_CONSTRAINTS r USING (CONSTRAINT_NAME) \
+         WHERE k.TABLE_SCHEMA = {database} AND k.TABLE_NAME = {table} AND r.CONSTRAINT_SCHEMA = {database} \
+         AND r.TABLE_NAME = {table} AND k.REFERENCED_TABLE_NAME IS NOT NULL ORDER BY ORDINAL_POSITION"
+    );
+    let action = |rule: &str| match rule {
+        "CASCADE" => KeyAction::Cascade,
+        "SET NULL" => KeyAction::SetNull,
+        _ => KeyAction::None,
+    };
+    let mut keys = BTreeMap::new();
+    for row in session.query(&sql).await? {
+        let key = keys.entry(row.text(0).to_owned()).or_insert_with(|| ForeignKey {
+            name: row.text(0).to_owned(),
+            parent: TableName::new(row.text(1), row.text(2)),
+            columns: Vec::new(),
+            parent_columns: Vec::new(),
+            on_delete: action(row.text(5)),
+            on_update: action(row.text(6)),
+        });
+        key.columns.push(row.text(3).to_owned());
+        key.parent_columns.push(row.text(4).to_owned());
+    }
+    keys.retain(|_, key| key.has_action());
+    if !keys.is_empty() && logs_cascades(session).await? {
+        keys.clear();
+    }
+    Ok(Some(keys.into_values().collect()))
+}
+
+/// Lists the `MERGE` tables that the user can see, each with the tables that hold its rows.
+pub(crate) async fn merge_tables(
+    session: &mut Connection,
+    folds_case: bool,
+) -> Result<BTreeMap<TableName, Vec<TableName>>> {
+    let sql = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE UPPER(ENGINE) = 'MRG_MYISAM'";
+    let mut tables = BTreeMap::new();
+    for row in session.query(sql).await? {
+        let name = TableName::new(row.text(0), row.text(1)).folded(folds_case);
+        let members = shown_table(session, &name).await?.unwrap_or_default().members;
+        tables.insert(name, members.into_iter().map(|member| member.folded(folds_case)).collect());
+    }
+    Ok(tables)
+}
+
+/// Reads `SHOW CREATE TABLE`. Returns `None` if the table is locked or gone, or the user may not see it.
+async fn shown_table(session: &mut Connection, name: &TableName) -> Result<Option<Alteration>> {
+    let show = format!("SHOW CREATE TABLE {}", name.sql());
+    let shown = if session.flavor == Flavor::MariaDb {
+        session.optional(&format!("SET STATEMENT lock_wait_timeout = 0 FOR {show}")).await
+    } else {
+        session.query("SET @hw_lock_wait = @@lock_wait_timeout, lock_wait_timeout = 1").await?;
+        let shown = session.optional(&show).await;
+        session.query("SET lock_wait_timeout = @hw_lock_wait").await?;
+        shown
+    };
+    let row = match shown {
+        Err(error) if is_locked(&error) => None,
+        rows => rows?.and_then(|mut rows| rows.pop()),
+    };
+    Ok(row.and_then(|row| created_table(row.text(1), &name.database, false)))
+}

@@ -1,0 +1,164 @@
+//! Runs the queries of one snapshot step, on up to `snapshot.max.threads` connections.
+//!
+//! A query on the key alone finds where each chunk ends, so that the next chunk can be read at the
+//! same time. The chunks are joined and delivered as one, after the same window of changes.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_cdc::task::Background;
+use highwater_database::mysql::{ClientError, Connection};
+
+use super::boundary::Boundary;
+use super::chunk::{Fetched, MAX_CHUNK_BYTES};
+use super::query::{select_chunk, selected_row};
+use crate::binlog::rows::Field;
+use crate::catalog::{Catalog, with_brief_wait};
+use crate::changes::key_of;
+use crate::client::Endpoint;
+use crate::error::connection;
+use crate::schema::Layout;
+
+/// The time without use after which the further connections are closed.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// The queries that read the chunks of one table.
+pub(super) struct ChunkQuery {
+    pub(super) layout: Arc<Layout>,
+    /// The query for all rows of the snapshot.
+    pub(super) rows: String,
+    /// The same query with `NULL` in place of each column outside the key.
+    pub(super) keys: String,
+    /// The greatest number of rows in a chunk.
+    pub(super) limit: usize,
+}
+
+/// The result of one chunk's query.
+struct Part {
+    fetched: Fetched,
+    /// Whether the rows end at the key after which the next chunk began.
+    is_joined: bool,
+}
+
+/// The connections that read chunks in addition to the task's query connection.
+pub(crate) struct Readers {
+    threads: usize,
+    idle: Vec<Connection>,
+    last_use: Instant,
+}
+
+impl Readers {
+    pub(crate) fn new(threads: usize) -> Self {
+        Self { threads, idle: Vec::new(), last_use: Instant::now() }
+    }
+
+    pub(crate) fn close_if_idle(&mut self) {
+        if self.last_use.elapsed() > IDLE {
+            self.idle.clear();
+        }
+    }
+
+    /// Reads the rows after the key `after`: one chunk for each thread.
+    pub(super) async fn fetch(
+        &mut self,
+        catalog: &mut Catalog,
+        query: ChunkQuery,
+        mut after: Option<Boundary>,
+    ) -> Result<Fetched, ClientError> {
+        self.close_if_idle();
+        let (query, mut running) = (Arc::new(query), Vec::new());
+        while running.len() + 1 < self.threads
+            && let Some(end) = query.end_of_chunk(catalog.session().await?, after.as_ref()).await?
+            && let Some(mut reader) = self.take(&catalog.endpoint).await
+        {
+            let (query, start) = (Arc::clone(&query), after.replace(end.clone()));
+            running.push(Background::spawn(async move {
+                let part = query.read(&mut reader, start.as_ref(), Some(&end)).await?;
+                Ok::<_, ClientError>((part, reader))
+            }));
+        }
+        let last = query.read(catalog.session().await?, after.as_ref(), None).await?;
+        let mut parts = Vec::new();
+        for mut work in running {
+            let (part, reader) = (&mut work.0)
+                .await
+                .map_err(|_| connection("a snapshot reader ended unexpectedly"))??;
+            self.idle.extend((self.threads > 1).then_some(reader));
+            parts.push(part);
+        }
+        self.last_use = Instant::now();
+        let mut fetched = Fetched::default();
+        for part in parts.into_iter().chain([last]) {
+            fetched.append(part.fetched);
+            // Rows were written meanwhile, or were too large, so the later chunks would leave a gap.
+            if !part.is_joined {
+                break;
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// Returns a further connection. If the server refuses one, the task continues with one thread.
+    async fn take(&mut self, endpoint: &Endpoint) -> Option<Connection> {
+        if let Some(reader) = self.idle.pop() {
+            return Some(reader);
+        }
+        let opened = endpoint.reader().await.inspect_err(|error| {
+            tracing::warn!(
+                code = error.code,
+                "snapshots continue on one connection: {}",
+                error.what
+            );
+            self.threads = 1;
+        });
+        opened.ok()
+    }
+}
+
+impl ChunkQuery {
+    /// Returns the last key of the chunk after the key `after`, or `None` if the table ends sooner.
+    async fn end_of_chunk(
+        &self,
+        session: &mut Connection,
+        after: Option<&Boundary>,
+    ) -> Result<Option<Boundary>, ClientError> {
+        let first = select_chunk(self.keys.clone(), &self.layout.definition, after, 1);
+        let sql = format!("{first} OFFSET {}", self.limit.saturating_sub(1));
+        session.start(&with_brief_wait(session.flavor, &sql)).await?;
+        let mut end = None;
+        while let Some(row) = session.next_row().await? {
+            end = Boundary::of(&self.layout, &row);
+        }
+        Ok(end)
+    }
+
+    /// Reads the chunk after the key `after`. Rows after the key `end` are left to the next chunk.
+    async fn read(
+        &self,
+        session: &mut Connection,
+        after: Option<&Boundary>,
+        end: Option<&Boundary>,
+    ) -> Result<Part, ClientError> {
+        let layout = &*self.layout;
+        let sql = select_chunk(self.rows.clone(), &layout.definition, after, self.limit);
+        let (mut fetched, mut count, mut last, mut is_joined) =
+            (Fetched::default(), 0, None, false);
+        session.start(&with_brief_wait(session.flavor, &sql)).await?;
+        while let Some(encoded) = session.next_row().await? {
+            count += 1;
+            if fetched.bytes < MAX_CHUNK_BYTES && !is_joined {
+                let row = selected_row(layout, &encoded)?;
+                is_joined = end.is_some_and(|end| {
+                    key_of(layout, &row).as_ref() == Some(&end.key)
+                        && Boundary::of(layout, &encoded).as_ref() == Some(end)
+                });
+                fetched.bytes += row.iter().map(Field::size).sum::<usize>();
+                fetched.rows.push(row);
+                last = Some(encoded);
+            }
+        }
+        fetched.last = last.and_then(|row| Boundary::of(layout, &row));
+        fetched.is_last = count < self.limit && count == fetched.rows.len();
+        Ok(Part { fetched, is_joined })
+    }
+}
