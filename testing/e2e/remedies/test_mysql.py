@@ -197,6 +197,11 @@ class Setup(MysqlTest):
         self.create({"table.include.list": f"{self.name}.misspelt"})
         self.recover("MYSQL_TABLE_MISSING", "check the spelling", patch={"table.include.list": f"{self.name}.t"})
 
+    def test_merge_table(self) -> None:
+        self.sql("CREATE TABLE part (id INT) ENGINE=MyISAM; CREATE TABLE `a,b` (id INT) ENGINE=MERGE UNION=(part)")
+        self.create({"table.exclude.list": f"{self.name}.part"})
+        self.recover("MYSQL_MERGE_TABLE")
+
     def test_key_excluded(self) -> None:
         self.create({"column.exclude.list": f"{self.name}.t.id"})
         self.recover("MYSQL_CONFIG", "fix the configuration", patch={"column.exclude.list": ""})

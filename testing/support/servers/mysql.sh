@@ -6,6 +6,8 @@
 #                               "kill" (SIGKILL) and "start". When the input ends, the server is removed.
 #   mysql.sh find RELEASE      prints the folder of that MySQL release; fails without one
 #   mysql.sh fetch RELEASE     installs that release from conda-forge unless it is found; needs micromamba
+#   mysql.sh plugins           prints the folder of MariaDB's server plugins. If they are not installed, it unpacks
+#                               them from Debian's mariadb-server package, without installing the package.
 #
 # MYSQL_RELEASE, such as 8.4, selects MySQL. The default is the system's MariaDB. The administrator is root,
 # without a password. MySQL has GTIDs on, and both have full row metadata.
@@ -25,6 +27,23 @@ fetch_release() {
     (umask 022 && micromamba create -y -q -p "$releases/$1" --override-channels -c conda-forge \
         "mysql-server=$1" "mysql-client=$1") >&2 || { rm -rf "${releases:?}/$1"; return 1; }
     find_release "$1"
+}
+
+mariadb_plugins() {
+    local version unpacked folder
+    for folder in /usr/lib/mysql/plugin /usr/lib64/mariadb/plugin; do
+        [ ! -e "$folder/auth_ed25519.so" ] || { echo "$folder"; return 0; }
+    done
+    version=$(dpkg-query -W -f '${Version}' mariadb-server-core)
+    unpacked=$releases/mariadb-${version#*:}
+    (umask 022 && mkdir -p "$releases") && [ -O "$releases" ] || return 1
+    if [ ! -d "$unpacked" ]; then
+        folder=$(mktemp -d "$releases/download.XXXXXX")
+        (cd "$folder" && apt-get download -q "mariadb-server=$version" && dpkg-deb -x ./*.deb files &&
+            mv -T files/usr/lib/mysql/plugin "$unpacked") >&2 || true
+        rm -rf "$folder"
+    fi
+    [ -e "$unpacked/auth_ed25519.so" ] && echo "$unpacked"
 }
 
 # Sets `server`, `client` and `options`, and creates the data directory.
@@ -91,8 +110,9 @@ case ${1:-} in
     hold) hold "${@:2}" ;;
     find) find_release "${2:?a release}" ;;
     fetch) fetch_release "${2:?a release}" ;;
+    plugins) mariadb_plugins ;;
     *)
-        echo "usage: mysql.sh hold [OPTION...] | find|fetch RELEASE" >&2
+        echo "usage: mysql.sh hold [OPTION...] | find|fetch RELEASE | plugins" >&2
         exit 2
         ;;
 esac

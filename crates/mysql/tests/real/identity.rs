@@ -195,7 +195,7 @@ async fn changes_that_a_second_read_replaces_are_reported() {
         during_a_stop(&mut pipeline, &between("INT", 2)).await;
         assert!(pipeline.changes().contains(&"c t {id:2,a:5,b:6}".to_owned()));
         assert!(!pipeline.fact("warnings").contains(code::LAYOUT));
-        during_a_stop(&mut pipeline, &between("TEXT", 3)).await;
+        during_a_stop(&mut pipeline, &between("LONG VARCHAR", 3)).await;
         assert!(pipeline.fact("warnings").contains(code::LAYOUT));
         let gaps =
             pipeline.events().iter().filter(|event| event["code"] == CHANGES_REPLACED).count();

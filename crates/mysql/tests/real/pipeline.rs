@@ -210,6 +210,11 @@ impl Pipeline {
             .unwrap_or_default()
     }
 
+    /// Returns true once `snapshot.mode=initial_only` has stored its last record.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.activity().contains("the snapshot is complete"))
+    }
+
     pub(crate) async fn until(
         &mut self,
         is_done: impl Fn(&Self) -> bool,

@@ -9,14 +9,19 @@ use serde_json::json;
 use crate::pipeline::{Pipeline, numbers};
 
 const CHUNK: &str = "incremental.snapshot.chunk.size";
+const THREADS: &str = "snapshot.max.threads";
 
 /// Takes a first snapshot while three sessions insert, and checks that each row comes once.
 pub(crate) async fn each_row_is_read_or_inserted(server: &Server, key: &str) {
+    read_while_inserting(server, key, "1").await;
+}
+
+async fn read_while_inserting(server: &Server, key: &str, threads: &str) {
     let setup = format!(
         "CREATE TABLE t (id INT {key}); INSERT INTO t SELECT n * 1000000 FROM {}",
         numbers(200)
     );
-    let mut pipeline = Pipeline::new(server, &setup, &[(CHUNK, "20")]);
+    let mut pipeline = Pipeline::new(server, &setup, &[(CHUNK, "20"), (THREADS, threads)]);
     let is_done = Arc::new(AtomicBool::new(false));
     let writers = [1, 2, 3].map(|writer| {
         let (mut session, is_done) = (server.session(&pipeline.db.database), Arc::clone(&is_done));
@@ -42,6 +47,7 @@ async fn a_row_that_is_inserted_during_the_snapshot_comes_once() {
     for (has_names, key) in [(true, "PRIMARY KEY"), (false, "PRIMARY KEY"), (false, "")] {
         each_row_is_read_or_inserted(Server::shared(has_names), key).await;
     }
+    read_while_inserting(Server::shared(true), "PRIMARY KEY", "4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,4 +158,69 @@ async fn a_table_that_is_dropped_during_its_snapshot_is_emptied() {
     pipeline.db.run("DROP TABLE t");
     pipeline.sync().await.unwrap();
     assert!(pipeline.copy_of("t").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunk_continues_after_the_stored_bytes_of_its_last_key() {
+    // The text of ED40 converts back to FA5C, and that of the undefined byte 81 to a question mark.
+    for (charset, keys) in
+        [("cp932", ["ED40", "F040", "FA40", "FB40"]), ("cp1250", ["41", "81", "A5", "B9"])]
+    {
+        let rows = (1..)
+            .zip(keys)
+            .map(|(id, key)| format!("(x'{key}', {id})"))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let setup = format!(
+            "SET sql_mode = ''; CREATE TABLE t (k CHAR(1) COLLATE {charset}_bin PRIMARY KEY, id INT); INSERT INTO t VALUES {rows}"
+        );
+        for threads in ["1", "3"] {
+            let settings = [(CHUNK, "1"), (THREADS, threads)];
+            let mut pipeline = Pipeline::started(Server::shared(true), &setup, &settings).await;
+            pipeline.assert_copied("t", &["id"]);
+            assert_eq!(pipeline.changes().len(), 4, "{charset} on {threads} threads");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_snapshot_thread_has_a_connection() {
+    let setup = format!(
+        "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t SELECT n FROM {}",
+        numbers(100)
+    );
+    let settings = [(CHUNK, "7"), (THREADS, "4"), ("snapshot.mode", "no_data")];
+    let mut pipeline = Pipeline::started(Server::shared(true), &setup, &settings).await;
+    // A named lock belongs to its connection, so each connection that reads a row takes another one.
+    let condition = "id > 0 AND GET_LOCK(CONCAT('reader', CONNECTION_ID(), id * 0), 0)";
+    pipeline.request(json!({"tables": ["t"], "where": condition})).await.unwrap();
+    pipeline.sync().await.unwrap();
+    let readers =
+        "SELECT COUNT(IS_USED_LOCK(CONCAT('reader', id, 0))) FROM information_schema.PROCESSLIST";
+    let readers = pipeline.db.run(readers);
+    pipeline.assert_copied("t", &["id"]);
+    assert_eq!(pipeline.changes().len(), 100);
+    // The connections close when they have been idle for ten seconds.
+    assert!(readers == ["4"] || readers == ["0"], "{readers:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn initial_only_reads_an_added_table_and_leaves_the_other_copies_alone() {
+    let setup = "CREATE TABLE a (id INT PRIMARY KEY); CREATE TABLE b LIKE a; INSERT INTO a VALUES (1); INSERT INTO b VALUES (2)";
+    let settings = [("snapshot.mode", "initial_only"), ("table.include.list", "$DB.a")];
+    let mut pipeline = Pipeline::new(Server::shared(true), setup, &settings);
+    pipeline.until(Pipeline::is_complete).await.unwrap();
+    pipeline.db.run("INSERT INTO a VALUES (3); ALTER TABLE a ADD n INT DEFAULT 4");
+    pipeline.set("table.include.list", "$DB.a,$DB.b,$DB.c");
+    pipeline.until(Pipeline::is_complete).await.unwrap();
+    pipeline.db.run("CREATE TABLE c LIKE b; INSERT INTO c VALUES (5); INSERT INTO b VALUES (6)");
+    for _ in 0..2 {
+        pipeline.stop();
+        pipeline.until(Pipeline::is_complete).await.unwrap();
+        assert_eq!(pipeline.changes(), ["r a {id:1}", "r b {id:2}", "r c {id:5}"]);
+    }
+    pipeline.set("snapshot.mode", "initial");
+    pipeline.sync().await.unwrap();
+    pipeline.assert_copied("a", &["id", "n"]);
+    pipeline.assert_copied("b", &["id"]);
 }

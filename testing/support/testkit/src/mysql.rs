@@ -6,6 +6,14 @@ use std::sync::{LazyLock, Mutex};
 
 use crate::dialog::Dialog;
 
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../servers/mysql.sh");
+
+/// Returns the folder of MariaDB's server plugins, or `None` if they cannot be obtained.
+pub fn mariadb_plugins() -> Option<String> {
+    let output = Command::new(SCRIPT).arg("plugins").output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
 /// A running server with the binary log on. It stops when the value is dropped or the test process ends.
 pub struct Server {
     /// Its port on 127.0.0.1.
@@ -21,9 +29,8 @@ pub struct Server {
 impl Server {
     /// Starts a server of this MySQL release, or MariaDB if `release` is empty.
     pub fn of(release: &str, options: &[&str]) -> Self {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../servers/mysql.sh");
         let mut holder = Dialog::start(
-            Command::new(script).env("MYSQL_RELEASE", release).arg("hold").args(options),
+            Command::new(SCRIPT).env("MYSQL_RELEASE", release).arg("hold").args(options),
         );
         let fields: Vec<_> = holder.line().split(' ').map(str::to_owned).collect();
         let [port, dir, client] = fields.try_into().expect("a port, a folder and a program");
