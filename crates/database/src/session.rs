@@ -172,7 +172,7 @@ impl ReadOnlySession {
     ///
     /// # Errors
     /// If the statement fails or the connection breaks.
-    pub async fn each(&mut self, sql: &str, take: &mut dyn FnMut(Fields)) -> Result<(), Error> {
+    pub async fn each(&mut self, sql: &str, take: &mut impl FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
             Link::Postgres(session) => {
                 postgres_rows(session, self.mode, sql, self.timeout, take).await
@@ -230,7 +230,7 @@ async fn postgres_rows(
     mode: &str,
     sql: &str,
     timeout: Duration,
-    take: &mut dyn FnMut(Fields),
+    take: &mut impl FnMut(Fields),
 ) -> Result<(), Error> {
     // The statements of one message share a transaction, which ends with the message.
     let sql = format!(

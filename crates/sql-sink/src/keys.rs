@@ -97,6 +97,13 @@ fn own() -> Vec<ConfigKey> {
         /// also widens column types. follow: it also renames and drops tables and columns, changes types and
         /// keys, and writes partitions to their partitioned table.
         "schema.evolution": Choice(&["widen", "basic", "none", "follow"]), Some("widen"), Medium;
+        /// none: a table that the sink creates has only columns and a key. tables: it also gets the source's types,
+        /// NOT NULL, generated columns and indexes. full: also defaults, sequences and constraints. Needs schema.source.url.
+        "schema.copy": Choice(&["none", "tables", "full"]), Some("none"), Medium;
+        /// The source database, whose catalog the sink reads for schema.copy, in the form of connection.url with a user.
+        "schema.source.url": String, Some(""), Low;
+        /// Password of the user in schema.source.url.
+        "schema.source.password": Password, Some(""), Low;
         /// upsert: a row is inserted or updated by its key. insert: every new row image is inserted. update:
         /// only existing rows are changed.
         "insert.mode": Choice(&["upsert", "insert", "update"]), Some("upsert"), Medium;

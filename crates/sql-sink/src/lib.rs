@@ -12,6 +12,7 @@
 //! - `sql`: decides tables, batches and the text of statements, without I/O.
 //! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
+//! - `schema`: copies types, indexes and constraints from the source's catalog, and follows them.
 //! - `write`: the task, and the writer that runs its transactions.
 //!
 //! ```
@@ -28,6 +29,7 @@ mod error;
 mod evolve;
 mod keys;
 mod record;
+pub mod schema;
 mod settings;
 mod sql;
 mod target;

@@ -47,6 +47,42 @@ pub(crate) enum Evolution {
     Follow,
 }
 
+/// The value of `schema.copy`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Level {
+    None,
+    Tables,
+    Full,
+}
+
+/// The settings with which tables get definitions from the source's catalog.
+#[derive(Clone, Debug)]
+pub(crate) struct SchemaCopy {
+    pub(crate) level: Level,
+    /// The source database. It is present unless `level` is `None`.
+    pub(crate) source: Option<Address>,
+}
+
+impl SchemaCopy {
+    fn new(config: &Config) -> Result<Self, Problem> {
+        let level = match config.text("schema.copy") {
+            "tables" => Level::Tables,
+            "full" => Level::Full,
+            _ => return Ok(Self { level: Level::None, source: None }),
+        };
+        let address = || {
+            let text = config.given("schema.source.url").ok_or("schema.copy needs it")?;
+            let mut url = DatabaseUrl::parse(text)?;
+            let password = config.given("schema.source.password");
+            url.parameters.extend(password.map(|text| ("password".to_owned(), text.to_owned())));
+            Address::of(&url, &|_| None)
+        };
+        let invalid =
+            |why: String| Problem::new("schema.source.url", format!("cannot be used: {why}"));
+        Ok(Self { level, source: Some(address().map_err(invalid)?) })
+    }
+}
+
 /// The validated configuration. `keys.rs` documents the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -60,6 +96,7 @@ pub(crate) struct Settings {
     pub(crate) name_format: NameFormat,
     pub(crate) keeps_case: bool,
     pub(crate) evolution: Evolution,
+    pub(crate) schema_copy: SchemaCopy,
     pub(crate) insert_mode: InsertMode,
     pub(crate) key_mode: KeyMode,
     pub(crate) key_fields: Vec<String>,
@@ -104,6 +141,7 @@ impl Settings {
                 "follow" => Evolution::Follow,
                 _ => Evolution::Widen,
             },
+            schema_copy: SchemaCopy::new(config)?,
             insert_mode: match config.text("insert.mode") {
                 "insert" => InsertMode::Insert,
                 "update" => InsertMode::Update,
@@ -159,6 +197,11 @@ impl Settings {
             return None;
         };
         Some(Problem::new(key, message))
+    }
+
+    /// Returns true if `field.include.list` or `field.exclude.list` is set.
+    pub(crate) const fn has_field_list(&self) -> bool {
+        !self.included.is_empty() || !self.excluded.is_empty()
     }
 
     pub(crate) const fn engine(&self) -> Engine {

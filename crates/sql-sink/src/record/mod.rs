@@ -22,9 +22,9 @@ use std::sync::Arc;
 pub(crate) use cascade::{Cascades, ForeignKey, ParentChange};
 pub(crate) use decoder::{Decoded, Decoder, key_change};
 pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
-pub(crate) use naming::{NameFormat, TableName};
+pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;
-pub(crate) use shape::{DELETED, Shape, ShapeColumn};
+pub(crate) use shape::{DELETED, Shape, ShapeColumn, target_table};
 
 /// One value of a row.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

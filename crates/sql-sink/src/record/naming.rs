@@ -62,6 +62,13 @@ impl SourceNames {
     }
 }
 
+/// Returns the schema and the name in a source table's full name. MySQL's database is the schema.
+pub(crate) fn source_table(full_name: &str) -> TableName {
+    let mut parts = name_parts(full_name);
+    let table = parts.pop().unwrap_or_default();
+    TableName { schema: parts.pop(), table }
+}
+
 /// Splits a qualified name at its dots, and removes the quotes that [`name_part`] adds.
 fn name_parts(qualified: &str) -> Vec<String> {
     let (mut parts, mut part, mut is_quoted) = (Vec::new(), String::new(), false);

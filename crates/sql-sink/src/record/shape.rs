@@ -260,6 +260,22 @@ impl Shape {
     }
 }
 
+/// Returns the target table for the records of a table in a PostgreSQL or MySQL `database`.
+pub(crate) fn target_table(
+    settings: &Settings,
+    topic: &str,
+    engine: Engine,
+    database: &str,
+    table: &TableName,
+) -> Result<TableName> {
+    let (db, schema) = match engine {
+        Engine::Postgres => (Some(database.to_owned()), table.schema.clone()),
+        Engine::MySql => (table.schema.clone(), None),
+    };
+    let (name, table) = (Some(topic.to_owned()), Some(table.table.clone()));
+    table_name(settings, topic, &SourceNames { name, db, schema, table, ..SourceNames::default() })
+}
+
 fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<TableName> {
     let name = settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {
         unreadable(format!(

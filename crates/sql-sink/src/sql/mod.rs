@@ -126,6 +126,25 @@ pub(crate) fn typed_literal(engine: Engine, column: &Column, text: &str) -> Stri
     }
 }
 
+/// Returns the literal name of the `highwater_tables` row that lists what Highwater has created for
+/// a table.
+pub(crate) fn created_row(table: &TableName) -> String {
+    literal(&format!("+{table}"))
+}
+
+/// Returns the statement that moves a table's [`created_row`] to the table's new name, or deletes it
+/// if `to` is `None`.
+pub(crate) fn move_created(connector: &str, from: &TableName, to: Option<&TableName>) -> String {
+    let row =
+        format!("connector = {} AND target_table = {}", literal(connector), created_row(from));
+    match to {
+        Some(to) => {
+            format!("UPDATE highwater_tables SET target_table = {} WHERE {row}", created_row(to))
+        }
+        None => format!("DELETE FROM highwater_tables WHERE {row}"),
+    }
+}
+
 fn join<T>(
     items: impl IntoIterator<Item = T>,
     separator: &str,

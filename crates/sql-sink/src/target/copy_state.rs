@@ -225,7 +225,7 @@ impl Target {
     }
 
     /// Inserts or replaces a row of `highwater_tables` that holds JSON. `name` is an SQL literal.
-    pub(super) async fn store_row(&mut self, name: &str, json: &str) -> Result<()> {
+    pub(crate) async fn store_row(&mut self, name: &str, json: &str) -> Result<()> {
         let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
         let json = literal(json);
         let values = format!("{name}, {json}, ''");

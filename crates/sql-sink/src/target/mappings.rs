@@ -10,7 +10,7 @@ use super::checkpoint::TABLES;
 use crate::error::{Result, code, stop};
 use crate::evolve::Mapping;
 use crate::record::TableName;
-use crate::sql::{Dialect as _, Marker, SnapshotKeys, literal};
+use crate::sql::{Dialect as _, Marker, SnapshotKeys, literal, move_created};
 use crate::types::Engine;
 
 /// The most bytes of JSON in one row. MySQL's `text` holds 65,535.
@@ -87,6 +87,7 @@ impl Target {
     ) -> Result<()> {
         if from != to {
             self.forget_table(to).await?;
+            self.execute(move_created(&self.connector, from, Some(to))).await?;
             self.execute(SnapshotKeys::renaming(self.engine(), &self.connector, from, to)).await?;
         }
         let [old, new, connector] =
@@ -109,6 +110,7 @@ impl Target {
         .await?;
         self.execute(SnapshotKeys::discard_named(&self.connector, &self.engine().qualified(table)))
             .await?;
+        self.execute(move_created(&self.connector, table, None)).await?;
         self.move_state(table, None, None).await
     }
 

@@ -18,6 +18,7 @@ use super::tables::{Destination, Tables};
 use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
+use crate::schema::Follower;
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, Dialect as _, SNAPSHOT_KEYS, SnapshotKeys, Statement};
 use crate::target::{Checkpoint, Cleanup, CopyEvent, Target, is_own_table};
@@ -41,6 +42,9 @@ pub(super) struct Applier {
     pub(super) last_checked: String,
     /// The statements of the current schema change that PostgreSQL has not committed.
     pub(super) statements: Vec<String>,
+    pub(super) follower: Follower,
+    /// The statements that remove what has rejected a record. They run after the rollback.
+    pub(super) removals: Option<Vec<String>>,
 }
 
 /// The category of an entry, which determines the entries that can be applied together with it.
@@ -80,6 +84,8 @@ impl Applier {
             mappings,
             last_checked,
             statements,
+            follower: Follower::default(),
+            removals: None,
         }
     }
 
@@ -357,6 +363,7 @@ impl Applier {
 
     /// Applies `errors.tolerance` to a record that cannot be written.
     async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
+        let is_removable = self.meets_obstacle(entry, &error).await?;
         let subject = entry.change.as_ref().map(|Change { shape, action, .. }| {
             let key = action.row().map(|row| shape.key_text(row)).filter(|key| !key.is_empty());
             format!(
@@ -375,6 +382,9 @@ impl Applier {
             subject.unwrap_or_default(),
             error.what
         );
+        if is_removable {
+            return Err(error);
+        }
         self.context.report(&SinkRecord::raw(entry.record.clone()), error).await?;
         if let Some(change) = &entry.change {
             self.target.note(&change.shape, CopyEvent::Skipped).await?;

@@ -392,7 +392,7 @@ impl Applier {
                 .is_empty();
             let sql = format!("DROP TABLE {}", engine.qualified(&table.name));
             // A view can depend on the table.
-            is_kept = !mapping.owns(table)
+            is_kept = !self.prepare_drop(mapping, table).await?
                 || match self.alter(&sql).await {
                     Err(error) if error.retry == Retry::Backoff => return Err(error),
                     outcome => outcome.is_err(),

@@ -272,14 +272,16 @@ impl Applier {
         mapping: &mut Mapping,
     ) -> Result<()> {
         let sql = step.sql(planner);
-        if let Step::Inspect { id, .. } = step {
+        if let Step::Inspect { id, name } = step {
+            self.accept_values(planner.table, name).await?;
             let has_values = !self.target.query(&sql).await?.is_empty();
             mapping.unfilled.extend(has_values.then(|| id.clone()));
         } else if let Err(error) = self.alter(&sql).await {
             // The statement of a previous task may have completed meanwhile.
             let is_changed = |now: Table| now.columns != planner.table.columns;
             if error.retry == Retry::Never
-                && is_changed(self.target.described(&mapping.table).await?)
+                && (is_changed(self.target.described(&mapping.table).await?)
+                    || self.clear_way(planner.table, &sql).await?)
             {
                 return Ok(());
             }

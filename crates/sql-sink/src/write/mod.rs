@@ -8,6 +8,7 @@
 mod apply;
 mod cascade;
 mod copies;
+mod created;
 mod evolution;
 mod key_change;
 mod merging;

@@ -70,7 +70,8 @@ impl Writer {
     }
 
     pub(super) async fn run(mut self, parcels: mpsc::UnboundedReceiver<Parcel>) {
-        let Err(mut error) = self.write_all(parcels).await else { return };
+        let Err(error) = self.write_all(parcels).await else { return };
+        let mut error = self.applier.remove_obstacles(error).await;
         // Someone may have changed a table since it was described. A new run describes it again.
         if error.code == code::TABLE && self.applier.tables.may_be_outdated {
             error = retry(code::INTERRUPTED, error.what);
@@ -85,7 +86,10 @@ impl Writer {
         loop {
             let count = self.next_batch(&pending);
             if count > 0 {
-                let mut batch = pending.drain(..count).collect();
+                let mut batch: Vec<_> = pending.drain(..count).collect();
+                if !self.is_open {
+                    self.applier.follow_schema(&batch).await?;
+                }
                 let rest = self.prepare(&mut batch).await?;
                 pending.splice(..0, rest);
                 self.write(batch).await?;
@@ -124,6 +128,7 @@ impl Writer {
                 self.applier.tables.may_be_outdated = true;
                 self.applier.target.confirm(partition, checkpoint).await?;
             }
+            self.applier.follow_schema(&[]).await?;
             self.check_copies().await?;
             self.report_defects().await?;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::capture::ForegroundArguments;
 
@@ -33,6 +33,17 @@ pub(crate) struct DatabaseUrls {
     pub(crate) target: String,
 }
 
+/// The parts of the source's schema that the target's new tables get.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum SchemaLevel {
+    /// Columns and primary keys.
+    None,
+    /// Also real types, NOT NULL, generated columns and indexes.
+    Tables,
+    /// Also defaults, sequences and constraints; within one engine also views, routines and triggers.
+    Full,
+}
+
 /// `highwater replicate`
 #[derive(Debug, Args)]
 #[command(after_help = format!("{REPLICATE_EXAMPLES}\n{PASSWORDS}"))]
@@ -53,6 +64,13 @@ pub(crate) struct ReplicateArguments {
     /// Any other setting of the sink, such as write.mode=soft_delete. Repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) sink_set: Vec<String>,
+    /// How much of the source's schema the tables get that the target lacks.
+    /// [default: tables, or that of the earlier run]
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    pub(crate) schema: Option<SchemaLevel>,
+    /// Print the SQL that a new pipeline would run in the target, and change nothing. Needs no server.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Accept target tables that already have rows. The sink replaces them with the source's rows.
     #[arg(long)]
     pub(crate) overwrite: bool,

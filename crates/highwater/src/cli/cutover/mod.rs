@@ -14,6 +14,7 @@ mod steps;
 use std::cell::Cell;
 
 use axum::http::Method;
+use highwater_sql_sink::schema::Stage;
 use highwater_verify::Database;
 use serde_json::json;
 
@@ -212,6 +213,8 @@ impl Cutover<'_> {
             self.refuse_later_changes(pipeline, &marker).await?;
         }
         if marker.phase == Phase::Stopped {
+            self.connect_source().await?;
+            self.finish_schema(pipeline, Stage::Cutover).await?;
             marker.phase = Phase::Done;
             marker.store(&self.target).await?;
         }

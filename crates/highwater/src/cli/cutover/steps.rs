@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_database::WritableSession;
+use highwater_sql_sink::schema::Stage;
 use highwater_verify::{
     Cause, CounterGap, Database, Engine, NoteKind, Options, Scope, TableName, counter_gaps,
 };
@@ -13,6 +14,7 @@ use super::{Cutover, REFUSED, large_objects, refused};
 use crate::cli::capture::RETRY;
 use crate::cli::endpoint::selected;
 use crate::cli::pipeline::Pipeline;
+use crate::cli::replicate::schema::Schema;
 use crate::cli::verify::{self, Verdict};
 use crate::error::{CliError, Exit};
 use crate::output;
@@ -37,6 +39,7 @@ impl Cutover<'_> {
         offset: u64,
     ) -> Result<Option<String>, CliError> {
         self.refuse_changes(pipeline, offset).await?;
+        self.finish_schema(pipeline, Stage::CaughtUp).await?;
         let timeout = self.arguments.statement_timeout;
         let mut sessions = Sessions {
             source: self.connect_source().await?,
@@ -73,6 +76,21 @@ impl Cutover<'_> {
         self.refuse_changes(pipeline, offset).await?;
         self.verify(pipeline, scope, &options, fingerprint.is_some()).await?;
         Ok(fingerprint)
+    }
+
+    /// Creates the definitions that `highwater replicate` has left for this stage.
+    pub(super) async fn finish_schema(
+        &self,
+        pipeline: &Pipeline,
+        stage: Stage,
+    ) -> Result<(), CliError> {
+        match Schema::of(
+            [&self.source, &self.target],
+            [&pipeline.source.config, &pipeline.sink.config],
+        ) {
+            Some(schema) => schema.finish(stage).await,
+            None => Ok(()),
+        }
     }
 
     async fn set_counters(

@@ -2,7 +2,8 @@
 //! topic. Uses `capture` and `endpoint`.
 //!
 //! `checks` rejects an unsafe or unusable target database. `evolution` chooses how schema changes
-//! are applied. `progress` reports on the running pipeline. `goal` waits until the target has
+//! are applied. `schema` creates the target's types and indexes, if needed with `pg_dump`.
+//! `progress` reports on the running pipeline. `goal` waits until the target has
 //! caught up: `catch_up` or `log_position` waits for the connectors, and `copies` then checks the
 //! target tables.
 
@@ -13,7 +14,9 @@ mod evolution;
 mod first_copy;
 pub(super) mod goal;
 mod log_position;
+mod pg_dump;
 mod progress;
+pub(super) mod schema;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -21,6 +24,7 @@ use std::time::Duration;
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::qualified_name;
+use highwater_sql_sink::schema::Stage;
 use highwater_verify::{Database, Listed, TableName};
 use serde_json::{Map, Value, json};
 
@@ -28,6 +32,7 @@ use self::copies::Copies;
 use self::evolution::Evolution;
 use self::first_copy::FirstCopy;
 use self::goal::Goal;
+use self::schema::Schema;
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::replicate::ReplicateArguments;
@@ -60,8 +65,21 @@ pub(crate) async fn run(
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
     let plan = Plan::new(&request, plugins, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
-    let (tables, evolution) = Default::default();
-    let mut pipeline = Pipeline { arguments, plan, sink, source, target, tables, evolution };
+    let (tables, evolution, is_evolution_chosen, may_bypass_links) = Default::default();
+    let mut pipeline = Pipeline {
+        arguments,
+        plan,
+        sink,
+        source,
+        target,
+        tables,
+        evolution,
+        is_evolution_chosen,
+        may_bypass_links,
+    };
+    if arguments.dry_run {
+        return pipeline.print_sql().await;
+    }
     let is_done = Cell::new(false);
     let foreground = (!arguments.detach).then_some(&arguments.foreground);
     capture::with_server(cli, foreground, plugins, async |api, _, is_foreground| {
@@ -88,6 +106,10 @@ struct Pipeline<'a> {
     /// The source's selected tables, once the databases have been checked.
     tables: Vec<Listed>,
     evolution: Evolution,
+    /// Whether `evolution` is final. The sink's schema settings depend on it.
+    is_evolution_chosen: bool,
+    /// Whether the target's user may suspend foreign keys, once the databases have been checked.
+    may_bypass_links: bool,
 }
 
 /// The names of a pipeline's connectors.
@@ -191,7 +213,16 @@ impl Pipeline<'_> {
             what: error.what.replacen("the source", "the target", 1),
             ..error
         })?;
-        self.start(api, [&source, &sink], &stored).await?;
+        if stored[1].is_none() && self.arguments.schema.is_none() {
+            schema::note_conflict(&source, &sink);
+        }
+        if self.arguments.until_caught_up && !is_checked && schema::is_copied(&sink) {
+            self.target.connect(STATEMENT_TIMEOUT).await?;
+        }
+        // Without a login of its own, this command leaves the schema to the sink.
+        let schema = Schema::of([&self.source, &self.target], [&source, &sink])
+            .filter(|_| is_checked || self.arguments.until_caught_up);
+        self.start(api, [&source, &sink], &stored, schema.as_ref()).await?;
         let text = self.summary(api, [&source, &sink], stored[1].is_some(), is_foreground);
         match format {
             Output::Text => output::line(&text)?,
@@ -199,9 +230,47 @@ impl Pipeline<'_> {
         }
         let first_copy = FirstCopy::new(Some(self.source.address().clone()));
         let copies = Copies::new(&mut self.target, &source, &sink);
-        let goal = self.arguments.until_caught_up.then_some(Goal::new(&mut self.source, copies));
+        let mut goal = Goal::new(&mut self.source, copies);
         let names = Connectors { source: &self.plan.name, sink: &self.sink };
-        progress::show(api, format, names, self.arguments.detach, goal, first_copy).await
+        let exits = self.arguments.until_caught_up;
+        let finishing = async {
+            goal.reach(api, names).await?;
+            match &schema {
+                Some(schema) => schema.finish(Stage::CaughtUp).await,
+                None => Ok(()),
+            }
+        };
+        let reaching = async {
+            if exits {
+                return finishing.await;
+            }
+            if schema.is_some()
+                && let Err(error) = finishing.await
+            {
+                output::note(&format!(
+                    "warning  the target's schema is not complete yet: {}",
+                    error.what
+                ));
+            }
+            std::future::pending().await
+        };
+        progress::show(api, format, names, self.arguments.detach, reaching, first_copy).await
+    }
+
+    /// Prints the SQL that a new pipeline would run in the target.
+    async fn print_sql(&mut self) -> Result<(), CliError> {
+        self.connect_source().await?;
+        let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
+        self.may_bypass_links = schema::may_bypass_links(&mut target).await;
+        (self.evolution.sets_sink, self.is_evolution_chosen) = (true, true);
+        let source = Value::from(self.plan.config(None)?);
+        let sink = self.sink_config(&source, None)?;
+        match Schema::of([&self.source, &self.target], [&source, &sink]) {
+            Some(schema) => schema.print_sql().await,
+            None => {
+                Ok(output::line("-- The sink creates each missing table from its first record.")?)
+            }
+        }
     }
 
     /// Chooses the connector settings that make the target follow the source's schema migrations.
@@ -220,6 +289,7 @@ impl Pipeline<'_> {
             is_source_setting_given: self.plan.given.contains_key(FOLLOW_IDS_KEY),
         };
         self.evolution = Evolution::choose(api, &pipeline).await?;
+        self.is_evolution_chosen = true;
         let follows = self.evolution.consumers_follow_ids.map(|follows| follows.to_string().into());
         self.plan.given.extend(follows.map(|value| (FOLLOW_IDS_KEY.to_owned(), value)));
         Ok(())
@@ -268,6 +338,7 @@ impl Pipeline<'_> {
         {
             refuse_resumption(&mut target, &self.sink).await?;
         }
+        self.may_bypass_links = schema::may_bypass_links(&mut target).await;
         let mut source = self.connect_source().await?;
         let format = table_format(&sink);
         let is_same_format = |it: &Value| table_format(it) == format;
@@ -302,7 +373,20 @@ impl Pipeline<'_> {
             config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
         }
         config.extend(configs::patched(&self.arguments.sink_set, &[])?);
-        let config = Value::from(config);
+        let mut config = Value::from(config);
+        let (level, is_sink_new, given) =
+            (self.arguments.schema, stored.is_none(), &self.plan.given);
+        if self.is_evolution_chosen {
+            schema::Request {
+                level,
+                is_sink_new,
+                may_bypass_links: self.may_bypass_links,
+                source: &self.source,
+                config: source,
+                given,
+            }
+            .configure(&mut config)?;
+        }
         let is_other = |stored: &Value| {
             ["connector.class", "topics"].iter().any(|key| stored[key] != config[key])
                 || checks::sink_place(stored) != checks::sink_place(&config)
@@ -322,8 +406,16 @@ impl Pipeline<'_> {
         api: &Api,
         [source, sink]: [&Value; 2],
         stored: &[Option<Value>; 2],
+        schema: Option<&Schema>,
     ) -> Result<(), CliError> {
         let name = &self.plan.name;
+        // A failure of pg_dump must leave nothing behind.
+        let mut copier = None;
+        if let Some(schema) =
+            schema.filter(|_| stored[1].is_none() || self.arguments.schema.is_some())
+        {
+            copier = Some(schema.copier().await?);
+        }
         // Create the connectors stopped, so that offsets left by deleted connectors of the same
         // names can be read before anything changes.
         for ((name, config), stored) in [(name, source), (&self.sink, sink)].into_iter().zip(stored)
@@ -360,6 +452,13 @@ impl Pipeline<'_> {
                 ..error
             }
         };
+        if let Some(schema) = schema.filter(|_| is_sink_new) {
+            let copier = match copier {
+                Some(copier) => copier,
+                None => schema.copier().await.map_err(kept)?,
+            };
+            schema.prepare(&copier, self.arguments.detach).await.map_err(kept)?;
+        }
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
         capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::catch_up::{POLL_INTERVAL, through_outage};
 use super::first_copy::FirstCopy;
-use super::goal::Goal;
 use super::{Connectors, own_path, path};
 use crate::cli::api::Api;
 use crate::cli::capture::follow::{print_new_warnings, supervise};
@@ -20,14 +19,14 @@ use crate::units::{self, grouped};
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Prints the pipeline's progress. With `is_once`, prints it once. Otherwise continues until `goal`
-/// is reached or a connector fails.
+/// Prints the pipeline's progress. With `is_once`, prints it once. Otherwise continues until
+/// `reaching` ends or a connector fails.
 pub(super) async fn show(
     api: &Api,
     format: Output,
     names: Connectors<'_>,
     is_once: bool,
-    goal: Option<Goal<'_>>,
+    reaching: impl Future<Output = Result<(), CliError>>,
     mut first_copy: FirstCopy,
 ) -> Result<(), CliError> {
     if is_once {
@@ -37,12 +36,6 @@ pub(super) async fn show(
         }
         return Ok(());
     }
-    let reaching = async {
-        match goal {
-            Some(mut goal) => goal.reach(api, names).await.map(drop),
-            None => std::future::pending().await,
-        }
-    };
     let mut progress = output::Progress::new();
     let (mut source_warnings, mut sink_warnings) = (HashSet::new(), HashSet::new());
     tokio::select! {

@@ -1,0 +1,105 @@
+//! Runs PostgreSQL's `pg_dump` to read a source's schema.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use crate::cli::capture::RETRY;
+use crate::cli::endpoint::Endpoint;
+use crate::error::{CliError, Exit, blocking};
+use crate::record_text::printable;
+
+const FLAGS: [&str; 10] = [
+    "--schema-only",
+    "--no-owner",
+    "--no-privileges",
+    "--no-publications",
+    "--no-subscriptions",
+    "--no-security-labels",
+    "--no-tablespaces",
+    "--no-password",
+    "--encoding=UTF8",
+    "--lock-wait-timeout=60000",
+];
+
+/// The login with which `pg_dump` reads one database.
+pub(super) struct PgDump {
+    /// libpq's environment variables. An empty value removes the variable.
+    environment: Vec<(&'static str, String)>,
+}
+
+/// Lists the programs to try: the one on the `PATH`, then those of Debian's and Red Hat's packages,
+/// newest first. A release cannot read a newer server.
+fn programs() -> Vec<PathBuf> {
+    let folders = ["/usr/lib/postgresql", "/usr"]
+        .into_iter()
+        .filter_map(|parent| std::fs::read_dir(parent).ok());
+    let packaged = |entry: std::fs::DirEntry| {
+        let release: u32 = entry.file_name().to_str()?.trim_start_matches("pgsql-").parse().ok()?;
+        Some((release, entry.path().join("bin/pg_dump"))).filter(|(_, program)| program.exists())
+    };
+    let mut packaged: Vec<_> = folders.flatten().flatten().filter_map(packaged).collect();
+    packaged.sort();
+    ["pg_dump".into()]
+        .into_iter()
+        .chain(packaged.into_iter().rev().map(|(_, program)| program))
+        .collect()
+}
+
+impl PgDump {
+    pub(super) fn of(source: &Endpoint) -> Self {
+        let names = [
+            ("PGHOST", "hostname"),
+            ("PGPORT", "port"),
+            ("PGUSER", "user"),
+            ("PGPASSWORD", "password"),
+            ("PGDATABASE", "dbname"),
+            ("PGSSLMODE", "sslmode"),
+            ("PGSSLROOTCERT", "sslrootcert"),
+            ("PGSSLCERT", "sslcert"),
+            ("PGSSLKEY", "sslkey"),
+        ];
+        Self { environment: names.map(|(name, key)| (name, source.part(key).to_owned())).into() }
+    }
+
+    /// Returns the schema as SQL, without the `excluded` tables, whose names must be quoted.
+    pub(super) async fn run(&self, excluded: Vec<String>) -> Result<String, CliError> {
+        let environment = self.environment.clone();
+        let outcome = blocking(move || {
+            let mut cause = "it is not installed".to_owned();
+            for program in programs() {
+                let mut command = Command::new(program);
+                command
+                    .args(FLAGS)
+                    .args(excluded.iter().map(|name| format!("--exclude-table={name}")));
+                for (name, value) in &environment {
+                    if value.is_empty() {
+                        command.env_remove(name)
+                    } else {
+                        command.env(name, value)
+                    };
+                }
+                let Ok(done) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output() else {
+                    continue;
+                };
+                if done.status.success() {
+                    return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
+                }
+                cause = String::from_utf8_lossy(&done.stderr)
+                    .split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ");
+                if !cause.contains("version mismatch") {
+                    break;
+                }
+            }
+            Err(cause)
+        });
+        outcome.await?.map_err(|cause| {
+            let what = format!("--schema full needs pg_dump, which failed: {cause}");
+            CliError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes())).remedy(format!(
+                "put a pg_dump of the source's release or later on the PATH, and let the user read every selected \
+                 table; or use --schema tables; then {RETRY}"
+            ))
+        })
+    }
+}

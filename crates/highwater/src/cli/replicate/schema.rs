@@ -1,0 +1,342 @@
+//! Creates the target's types, indexes and other definitions with the SQL sink's `schema` module,
+//! and prints what is left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::text::show_row_data;
+use highwater_connector::{ConnectorError, Retry};
+use highwater_database::Address;
+use highwater_sql_sink::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage};
+use highwater_verify::{Database, Engine, TableName};
+use serde_json::{Map, Value};
+
+use super::checks::root_of;
+use super::pg_dump::PgDump;
+use super::{SINK_PASSWORD, SINK_URL, STATEMENT_TIMEOUT, evolution, table_format};
+use crate::cli::args::replicate::SchemaLevel;
+use crate::cli::capture::RETRY;
+use crate::cli::capture::plan::PASSWORD;
+use crate::cli::endpoint::{Endpoint, selected};
+use crate::error::{CliError, Exit};
+use crate::output::{self, plain};
+use crate::record_text::printable;
+
+const LEVEL: &str = "schema.copy";
+const SOURCE_URL: &str = "schema.source.url";
+const SOURCE_PASSWORD: &str = "schema.source.password";
+
+/// The most characters of one definition in the list of what is left out.
+const DEFINITION_WIDTH: usize = 2_000;
+
+/// Returns the setting because of which the target's tables may not resemble the source's.
+fn conflict(source: &Value, sink: &Value) -> Option<&'static str> {
+    let differs = |key: &str, usual: &str| {
+        sink[key].as_str().is_some_and(|own| !own.trim().eq_ignore_ascii_case(usual))
+    };
+    let has_transforms = |config: &Value| {
+        config["transforms"].as_str().is_some_and(|names| !names.trim().is_empty())
+    };
+    if !evolution::follows(sink) {
+        return Some(evolution::KEY);
+    }
+    let usual = [
+        ("quote.identifiers", "true"),
+        ("primary.key.mode", "record_key"),
+        ("primary.key.fields", ""),
+    ];
+    let key = usual.into_iter().find(|(key, usual)| differs(key, usual)).map(|(key, _)| key);
+    key.or_else(|| (has_transforms(source) || has_transforms(sink)).then_some("transforms"))
+}
+
+/// The request for the sink's schema settings.
+pub(super) struct Request<'a> {
+    /// The value of `--schema`.
+    pub(super) level: Option<SchemaLevel>,
+    pub(super) is_sink_new: bool,
+    /// The result of [`may_bypass_links`], or false if the target has not been checked.
+    pub(super) may_bypass_links: bool,
+    pub(super) source: &'a Endpoint,
+    /// The source connector's configuration.
+    pub(super) config: &'a Value,
+    /// The source connector's settings from the arguments.
+    pub(super) given: &'a Map<String, Value>,
+}
+
+impl Request<'_> {
+    /// Adds the schema settings to a sink's configuration. An existing sink gets them only by
+    /// `--schema`. A setting from `--sink-set` is kept.
+    pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CliError> {
+        let level = match (self.level, conflict(self.config, sink)) {
+            (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => return Ok(()),
+            (Some(SchemaLevel::None), _) => "none",
+            (Some(_), Some(key)) => {
+                let what = format!("--schema cannot be combined with this value of {key}");
+                return Err(CliError::usage(what).remedy("omit one of them"));
+            }
+            (Some(SchemaLevel::Tables), None) => "tables",
+            (Some(SchemaLevel::Full), None) => "full",
+            (None, None) if self.is_sink_new && sink[LEVEL].is_null() => "tables",
+            (None, _) => "",
+        };
+        if !level.is_empty() {
+            sink[LEVEL] = level.into();
+        }
+        if sink[LEVEL] == "full" && self.may_bypass_links && sink["foreign.key.checks"].is_null() {
+            sink["foreign.key.checks"] = "false".into();
+        }
+        if !is_copied(sink) || !sink[SOURCE_URL].is_null() {
+            return Ok(());
+        }
+        // The server may reach the source under another address than this command does.
+        let [host, port, _] = self.source.place();
+        let [own_host, own_port] = [("database.hostname", host), ("database.port", port)]
+            .map(|(key, usual)| self.config[key].as_str().unwrap_or(usual));
+        let (old, new) = (format!("@{host}:{port}/"), format!("@{own_host}:{own_port}/"));
+        sink[SOURCE_URL] = self.source.url(true).replacen(&old, &new, 1).into();
+        let password = self
+            .given
+            .get(PASSWORD)
+            .and_then(Value::as_str)
+            .unwrap_or_else(|| self.source.part("password"));
+        if !password.is_empty() && sink[SOURCE_PASSWORD].is_null() {
+            sink[SOURCE_PASSWORD] = password.into();
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if the target's user may suspend foreign keys, and in PostgreSQL also triggers.
+pub(super) async fn may_bypass_links(target: &mut Database) -> bool {
+    // Before PostgreSQL 15, the second query fails.
+    let queries = [
+        "SELECT rolsuper FROM pg_roles WHERE rolname = current_user",
+        "SELECT has_parameter_privilege('session_replication_role', 'SET')",
+    ];
+    for sql in queries {
+        if target.engine == Engine::MySql
+            || target.value(sql).await.is_ok_and(|answer| answer == "t")
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns true if a sink's target gets more of the source's schema than columns and keys.
+pub(super) fn is_copied(sink: &Value) -> bool {
+    sink[LEVEL].as_str().is_some_and(|level| !level.trim().eq_ignore_ascii_case("none"))
+}
+
+/// Tells the user if a new pipeline's settings prevent the creation of the schema.
+pub(super) fn note_conflict(source: &Value, sink: &Value) {
+    if let Some(key) = conflict(source, sink).filter(|_| !is_copied(sink)) {
+        output::note(&format!(
+            "warning  because of {key}, new tables get only their columns and primary key, and no indexes, defaults or constraints"
+        ));
+    }
+}
+
+/// The schema work of one pipeline, with the logins of this command.
+pub(crate) struct Schema {
+    source: Address,
+    source_config: Value,
+    sink_config: BTreeMap<String, String>,
+    has_column_rules: bool,
+    /// Present if the target gets all its objects from `pg_dump`.
+    pg_dump: Option<PgDump>,
+    /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
+    grant: Option<String>,
+}
+
+impl Schema {
+    /// Returns `None` if the sink's tables get only their columns and keys.
+    pub(crate) fn of(
+        [source, target]: [&Endpoint; 2],
+        [config, sink]: [&Value; 2],
+    ) -> Option<Self> {
+        let mut values: BTreeMap<_, _> = sink
+            .as_object()
+            .filter(|_| is_copied(sink))?
+            .iter()
+            .map(|(key, value)| (key.clone(), plain(value)))
+            .collect();
+        let logins = [
+            (SINK_URL, target.url(false)),
+            ("connection.username", target.part("user").to_owned()),
+            (SINK_PASSWORD, target.part("password").to_owned()),
+            (SOURCE_URL, source.url(true)),
+            (SOURCE_PASSWORD, source.part("password").to_owned()),
+        ];
+        values.extend(logins.map(|(key, value)| (key.to_owned(), value)));
+        let is_rule = |key: &str| {
+            [
+                "column.include.",
+                "column.exclude.",
+                "column.mask.",
+                "column.truncate.",
+                "message.key.columns",
+                "field.",
+            ]
+            .iter()
+            .any(|start| key.starts_with(start))
+        };
+        let mut settings = [config, sink].into_iter().filter_map(Value::as_object).flatten();
+        let has_column_rules =
+            settings.any(|(key, value)| is_rule(key) && !plain(value).trim().is_empty());
+        let is_set = |key: &str, value: &str| plain(&sink[key]).trim().eq_ignore_ascii_case(value);
+        let is_exact = ["history", "soft_delete"].iter().all(|mode| !is_set("write.mode", mode))
+            && ["delete.enabled", "snapshot.delete.enabled"]
+                .iter()
+                .all(|key| !is_set(key, "false"));
+        let is_dumped = [source.engine, target.engine] == [Engine::Postgres; 2]
+            && is_set(LEVEL, "full")
+            && is_exact
+            && !has_column_rules
+            && table_format(sink).is_none();
+        let lacks_role =
+            target.engine == Engine::Postgres && !is_set("foreign.key.checks", "false");
+        let user = Engine::Postgres.quoted(target.part("user"));
+        Some(Self {
+            source: source.address().clone(),
+            source_config: config.clone(),
+            sink_config: values,
+            has_column_rules,
+            pg_dump: is_dumped.then(|| PgDump::of(source)),
+            grant: lacks_role
+                .then(|| format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
+        })
+    }
+
+    /// Lists the source's tables, and runs `pg_dump` if it is needed. Changes nothing.
+    pub(super) async fn copier(&self) -> Result<Copier, CliError> {
+        let mut source = Database::connect(&self.source, "source", STATEMENT_TIMEOUT).await?;
+        let all = source.tables().await?;
+        let mut tables = selected(&self.source_config, &all)?;
+        // The source may be the target of another pipeline.
+        tables.retain(|table| !is_highwater_table(&table.name.table));
+        let mut dump = None;
+        if let Some(pg_dump) = &self.pg_dump {
+            let wanted: BTreeSet<_> = tables
+                .iter()
+                .flat_map(|table| table.ancestors.iter().chain([&table.name]))
+                .collect();
+            let others = all.iter().map(|table| &table.name).filter(|name| !wanted.contains(name));
+            dump = Some(
+                pg_dump.run(others.map(|name| name.quoted(Engine::Postgres)).collect()).await?,
+            );
+        }
+        let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
+        let tables = roots
+            .into_iter()
+            .map(|TableName { schema, table }| SourceTable { schema, table })
+            .collect();
+        let selection = Selection {
+            database: source.name,
+            tables,
+            has_column_rules: self.has_column_rules,
+            dump,
+        };
+        Copier::new(&self.sink_config, selection).map_err(|error| CliError::usage(error.what))
+    }
+
+    /// Prints the SQL of a new pipeline.
+    pub(super) async fn print_sql(&self) -> Result<(), CliError> {
+        let preview = self.copier().await?.preview().await.map_err(failed)?;
+        output::line(if preview.sql.is_empty() {
+            "-- The target has every table already."
+        } else {
+            preview.sql.trim()
+        })?;
+        self.report(preview.omissions);
+        Ok(())
+    }
+
+    /// Creates what must exist before the first copy. With `reports`, also lists what is left out.
+    pub(super) async fn prepare(&self, copier: &Copier, reports: bool) -> Result<(), CliError> {
+        let preview = copier.prepare().await.map_err(failed)?;
+        if !preview.sql.is_empty() {
+            output::note(
+                "Creating the tables in the target. Their indexes are built after the first copy.",
+            );
+        }
+        if reports {
+            self.report(preview.omissions);
+        }
+        Ok(())
+    }
+
+    /// Creates everything that is outstanding at `stage`, and lists what is left out. The target
+    /// must have caught up.
+    pub(crate) async fn finish(&self, stage: Stage) -> Result<(), CliError> {
+        let omissions = self.copier().await?.finish(stage).await.map_err(failed)?;
+        self.report(omissions);
+        Ok(())
+    }
+
+    fn report(&self, mut omissions: Vec<Omission>) {
+        omissions.sort();
+        omissions.dedup();
+        for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
+            let heading = match &group[0].reason {
+                Reason::NeedsFull => "Left out of the target; --schema full adds them:".to_owned(),
+                Reason::AtCutover => {
+                    "Left out until highwater cutover, because they would act on the sink's writes:"
+                        .to_owned()
+                }
+                Reason::Unsupported => {
+                    "Left out of the target, because they cannot be translated or copied:"
+                        .to_owned()
+                }
+                Reason::Rejected(error) => format!(
+                    "warning  left out, because {}:",
+                    printable(show_row_data(error).as_bytes())
+                ),
+            };
+            output::note(&heading);
+            for kinds in group.chunk_by(|first, second| first.kind == second.kind) {
+                lines(kinds)
+                    .iter()
+                    .for_each(|line| output::note(&format!("  {}", printable(line.as_bytes()))));
+            }
+            if let Some(grant) =
+                self.grant.as_ref().filter(|_| group[0].reason == Reason::AtCutover)
+            {
+                output::note(&format!(
+                    "  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
+                ));
+            }
+        }
+    }
+}
+
+fn is_highwater_table(name: &str) -> bool {
+    ["offsets", "tables", "snapshot_keys"]
+        .iter()
+        .any(|own| name.strip_prefix("highwater_") == Some(own))
+}
+
+/// Describes omissions of one reason and kind: by name if Highwater can create them, and otherwise
+/// each with its definition.
+fn lines(omissions: &[Omission]) -> Vec<String> {
+    let Some(Omission { reason, kind, .. }) = omissions.first() else { return Vec::new() };
+    if matches!(reason, Reason::NeedsFull | Reason::AtCutover) {
+        let names: Vec<_> = omissions.iter().map(|omission| omission.name.as_str()).collect();
+        return vec![format!("{kind}: {}", names.join(", "))];
+    }
+    let line = |Omission { name, definition, .. }: &Omission| {
+        let definition = output::cut(
+            definition.split_whitespace().collect::<Vec<_>>().join(" "),
+            DEFINITION_WIDTH,
+        );
+        format!("{kind} {name}{}{definition}", if definition.is_empty() { "" } else { ": " })
+    };
+    omissions.iter().map(line).collect()
+}
+
+fn failed(error: ConnectorError) -> CliError {
+    let exit = if error.retry == Retry::Backoff { Exit::Unreachable } else { Exit::Failed };
+    let what = format!("the target's schema is incomplete: {}", show_row_data(&error.what));
+    CliError::new(exit, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes()))
+        .kept("everything that was created in the target")
+        .remedy(format!("fix the cause, then {RETRY}"))
+}

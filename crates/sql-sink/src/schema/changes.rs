@@ -1,0 +1,434 @@
+//! Plans the statements that bring a target table to its wanted definition, without I/O.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::model::{Catalog, Column, Object, ObjectKind, Omission, Reason, Table};
+use super::wanted::plain;
+use crate::record::TableName;
+use crate::sql::Dialect as _;
+use crate::types::Engine;
+
+/// The stored list of what Highwater has created for one target table. Nothing else is ever removed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Created {
+    /// The source table, until the sink has stored its mapping.
+    pub(super) source: TableName,
+    /// The target table, until the sink has stored its mapping.
+    pub(super) target: TableName,
+    /// The definition of each index and constraint, by [`Object::key`].
+    pub(super) objects: BTreeMap<String, String>,
+    /// The default of each column that has one.
+    pub(super) defaults: BTreeMap<String, String>,
+    pub(super) generated: BTreeMap<String, Expression>,
+}
+
+/// A generation expression, which the source and the target may spell differently.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Expression {
+    pub(super) source: String,
+    /// Empty until the target's catalog has been read.
+    pub(super) target: String,
+}
+
+/// The update of [`Created`] that follows a successful statement.
+#[derive(Clone, Debug)]
+pub(super) enum Effect {
+    Default { column: String, default: String },
+    Generated { column: String, expression: String },
+}
+
+/// One statement in the target.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Change {
+    /// The kind of object, for the report if the statement fails.
+    pub(super) kind: String,
+    pub(super) name: String,
+    /// The statement's beginning, `ALTER TABLE NAME `, if `text` is a clause that can be combined
+    /// with others.
+    pub(super) start: String,
+    pub(super) text: String,
+    pub(super) effect: Option<Effect>,
+    /// The statement that prevents wrong values if this one fails.
+    pub(super) otherwise: Option<String>,
+    /// The column whose type or existence the statement changes, which views can prevent.
+    pub(super) column: Option<String>,
+    /// The `sql_mode` under which MySQL must create a routine or a trigger.
+    pub(super) sql_mode: Option<String>,
+}
+
+impl Change {
+    pub(super) fn new(kind: &str, name: &str, text: String) -> Self {
+        Self { kind: kind.to_owned(), name: name.to_owned(), text, ..Self::default() }
+    }
+
+    pub(super) fn sql(&self) -> String {
+        format!("{}{}", self.start, self.text)
+    }
+
+    pub(super) fn omitted(self, reason: Reason) -> Omission {
+        Omission { reason, definition: self.sql(), kind: self.kind, name: self.name }
+    }
+}
+
+/// Writes the statements for one existing target table.
+#[derive(Clone, Copy)]
+pub(super) struct Editor<'a> {
+    pub(super) target: &'a Catalog,
+    pub(super) table: &'a Table,
+}
+
+impl Editor<'_> {
+    fn quoted(&self) -> String {
+        self.target.engine.qualified(&self.table.name)
+    }
+
+    fn clause(&self, kind: &str, name: &str, text: String) -> Change {
+        let start = format!("ALTER TABLE {} ", self.quoted());
+        Change { start, ..Change::new(kind, &format!("{name} of {}", self.table.name), text) }
+    }
+
+    pub(super) fn drop_column(&self, column: &Column) -> Change {
+        let text = format!("DROP COLUMN {}", self.target.engine.quoted(&column.name));
+        Change { column: Some(column.name.clone()), ..self.clause("column", &column.name, text) }
+    }
+
+    /// Returns the statement that makes a generated column an ordinary one with the same values.
+    pub(super) fn stop_generating(&self, column: &Column) -> Change {
+        let engine = self.target.engine;
+        let text = match engine {
+            _ if column.generated.ends_with("VIRTUAL") => return self.drop_column(column),
+            Engine::Postgres => format!("ALTER {} DROP EXPRESSION", engine.quoted(&column.name)),
+            Engine::MySql => format!(
+                "MODIFY {}",
+                Column { generated: String::new(), ..column.clone() }.definition(engine)
+            ),
+        };
+        self.clause("column", &column.name, text)
+    }
+
+    /// Returns the statements that change a column's type, NOT NULL, default and identity.
+    pub(super) fn alter_column(&self, old: &Column, new: &Column) -> Vec<Change> {
+        let engine = self.target.engine;
+        let effect = (old.default != new.default)
+            .then(|| Effect::Default { column: new.name.clone(), default: new.default.clone() });
+        let clause = |kind: &str, text: String| self.clause(kind, &old.name, text);
+        if engine == Engine::MySql {
+            let text = new.definition(engine);
+            let change =
+                Change { effect, ..clause("definition of column", format!("MODIFY {text}")) };
+            return if text == old.definition(engine) { Vec::new() } else { vec![change] };
+        }
+        let (name, mut changes) = (engine.quoted(&old.name), Vec::new());
+        let alter = |kind: &str, text: &str| clause(kind, format!("ALTER {name} {text}"));
+        let is_retyped = !new.has_type_of(old);
+        if !old.identity.is_empty() && new.identity.is_empty() {
+            changes.push(alter("identity of column", "DROP IDENTITY"));
+        }
+        if !old.default.is_empty() && (new.default.is_empty() || is_retyped) {
+            changes.push(Change {
+                effect: effect.clone().filter(|_| new.default.is_empty()),
+                ..alter("default of column", "DROP DEFAULT")
+            });
+        }
+        if is_retyped {
+            let Column { declared, collation, .. } = new;
+            let using = if old.generated.is_empty() {
+                format!(" USING {name}::text::{declared}")
+            } else {
+                String::new()
+            };
+            let text = format!("TYPE {declared}{collation}{using}");
+            changes
+                .push(Change { column: Some(old.name.clone()), ..alter("type of column", &text) });
+        }
+        if old.is_nullable != new.is_nullable {
+            changes.push(alter(
+                "NOT NULL of column",
+                if new.is_nullable { "DROP NOT NULL" } else { "SET NOT NULL" },
+            ));
+        }
+        if !new.default.is_empty() && (effect.is_some() || is_retyped) {
+            changes.push(Change {
+                effect,
+                ..alter("default of column", &format!("SET DEFAULT {}", new.default))
+            });
+            if !new.sequence.is_empty() {
+                let sql =
+                    format!("ALTER SEQUENCE {} OWNED BY {}.{name}", new.sequence, self.quoted());
+                changes.push(Change::new("owner of sequence", &new.sequence, sql));
+            }
+        }
+        if old.identity.is_empty() && !new.identity.is_empty() {
+            changes.push(alter("identity of column", &format!("ADD {}", new.identity)));
+        }
+        changes
+    }
+
+    /// Returns the statement that adds a generated column, or replaces a column with it.
+    fn generate(&self, column: &Column) -> Change {
+        let engine = self.target.engine;
+        let mut text = format!("ADD COLUMN {}", column.definition(engine));
+        let mut otherwise = None;
+        if let Some(at) = self.table.columns.iter().position(|own| own.name == column.name) {
+            let old = &self.table.columns[at];
+            let is_virtual = |column: &Column| column.generated.ends_with("VIRTUAL");
+            text = match (engine, at.checked_sub(1)) {
+                (Engine::MySql, _) if is_virtual(old) == is_virtual(column) => {
+                    format!("MODIFY {}", column.definition(engine))
+                }
+                (Engine::MySql, None) => format!("{}, {text} FIRST", self.drop_column(old).text),
+                (Engine::MySql, Some(previous)) => {
+                    let previous = engine.quoted(&self.table.columns[previous].name);
+                    format!("{}, {text} AFTER {previous}", self.drop_column(old).text)
+                }
+                (Engine::Postgres, _) => format!("{}, {text}", self.drop_column(old).text),
+            };
+            otherwise = (!old.generated.is_empty()).then(|| self.drop_column(old).sql());
+        }
+        let effect =
+            Effect::Generated { column: column.name.clone(), expression: column.generated.clone() };
+        let change = self.clause("generated column", &column.name, text);
+        // The statement stays apart from others, which may still refer to the replaced column.
+        Change {
+            text: change.sql(),
+            start: String::new(),
+            effect: Some(effect),
+            otherwise,
+            column: Some(column.name.clone()),
+            ..change
+        }
+    }
+
+    pub(super) fn add_object(&self, object: &Object) -> Change {
+        let Object { kind, name, definition, .. } = object;
+        let (engine, noun) = (self.target.engine, kind.noun());
+        let quoted = engine.quoted(name);
+        match engine {
+            Engine::MySql => self.clause(noun, name, format!("ADD {definition}")),
+            Engine::Postgres if object.is_constraint => {
+                self.clause(noun, name, format!("ADD CONSTRAINT {quoted} {definition}"))
+            }
+            Engine::Postgres => {
+                let unique = if *kind == ObjectKind::Unique { "UNIQUE " } else { "" };
+                let sql =
+                    format!("CREATE {unique}INDEX {quoted} ON {} {definition}", self.quoted());
+                Change { start: String::new(), ..self.clause(noun, name, sql) }
+            }
+        }
+    }
+
+    pub(super) fn drop_object(&self, object: &Object) -> Change {
+        let (engine, Object { kind, name, .. }) = (self.target.engine, object);
+        let what = match (engine, kind) {
+            (Engine::Postgres, _) if !object.is_constraint => {
+                let index = TableName { table: name.clone(), ..self.table.name.clone() };
+                return Change::new(
+                    "removal of index",
+                    name,
+                    format!("DROP INDEX {}", engine.qualified(&index)),
+                );
+            }
+            (Engine::MySql, ObjectKind::Index | ObjectKind::Unique) => "INDEX",
+            (Engine::MySql, ObjectKind::ForeignKey) => "FOREIGN KEY",
+            _ => "CONSTRAINT",
+        };
+        self.clause(
+            &format!("removal of {}", kind.noun()),
+            name,
+            format!("DROP {what} {}", engine.quoted(name)),
+        )
+    }
+}
+
+/// An existing target table, beside the definition that it should have.
+pub(super) struct Comparison<'a> {
+    pub(super) editor: Editor<'a>,
+    pub(super) wanted: &'a Table,
+    pub(super) created: &'a Created,
+    /// The columns whose values records deliver. The sink itself renames and drops them.
+    pub(super) delivered: &'a [String],
+}
+
+impl Comparison<'_> {
+    /// Returns the statements after which the table accepts every row that the source accepts, and
+    /// computes the same generated values.
+    pub(super) fn loosening(&self) -> Vec<Change> {
+        let Self { editor, wanted, created, .. } = self;
+        let Editor { target, table } = editor;
+        let mut changes = Vec::new();
+        // A foreign key can depend on an index.
+        let (keys, others): (Vec<_>, Vec<_>) =
+            table.objects.iter().partition(|object| object.kind == ObjectKind::ForeignKey);
+        let outdated = keys.into_iter().chain(others).filter(|object| self.is_outdated(object));
+        changes.extend(outdated.map(|object| editor.drop_object(object)));
+        for old in &table.columns {
+            let is_generated =
+                !old.generated.is_empty() && created.generated.contains_key(&old.name);
+            match wanted.column(&old.name) {
+                None if is_generated && !self.delivered.contains(&old.name) => {
+                    changes.push(editor.drop_column(old))
+                }
+                None => {}
+                Some(new) if is_generated && new.generated.is_empty() => {
+                    changes.push(editor.stop_generating(old))
+                }
+                Some(new) if is_generated && !self.is_current(old, new) => {
+                    changes.push(editor.generate(new))
+                }
+                Some(new) => {
+                    let is_mysql = target.engine == Engine::MySql;
+                    let has_other_collation = is_mysql
+                        && !new.collation.is_empty()
+                        && !["", target.exact_collation(), &new.collation]
+                            .contains(&&*old.collation);
+                    let is_stricter =
+                        old.is_custom && old.declared != new.declared || has_other_collation;
+                    let has_more_labels = is_mysql
+                        && old.is_custom
+                        && new.is_custom
+                        && old.labels.iter().all(|label| new.labels.contains(label));
+                    let mut column = match is_stricter {
+                        true if has_more_labels => Column {
+                            declared: new.declared.clone(),
+                            collation: new.collation.clone(),
+                            ..old.clone()
+                        },
+                        true => plain(target, old),
+                        false => old.clone(),
+                    };
+                    column.is_nullable |= new.is_nullable && !table.key.contains(&old.name);
+                    changes.extend(editor.alter_column(old, &column));
+                }
+            }
+        }
+        let is_new = |name: &String| table.partitions.iter().all(|known| known.name != *name);
+        for partition in wanted.partitions.iter().filter(|partition| is_new(&partition.name)) {
+            let sql = format!("CREATE TABLE {} {}", partition.name, partition.clause);
+            changes.push(Change::new("partition", &partition.name, sql));
+        }
+        changes
+    }
+
+    /// Returns true if Highwater created an object that the source has since dropped or changed.
+    fn is_outdated(&self, object: &Object) -> bool {
+        let Some(applied) = self.created.objects.get(&object.key()) else { return false };
+        self.wanted
+            .object(&object.key())
+            .is_none_or(|new| *applied != new.definition && object.definition != new.definition)
+    }
+
+    /// Returns true if a generated column has the source's expression.
+    fn is_current(&self, old: &Column, new: &Column) -> bool {
+        let is_applied = |applied: &Expression| {
+            applied.source == new.generated
+                && (applied.target.is_empty() || applied.target == old.generated)
+        };
+        old.generated == new.generated
+            || self.created.generated.get(&old.name).is_some_and(is_applied)
+    }
+
+    /// Returns the statements that give the columns their real types, NOT NULL, defaults and
+    /// generation expressions.
+    pub(super) fn columns(&self) -> Vec<Change> {
+        let Self { editor, wanted, created, .. } = self;
+        let (mut changes, mut generated) = (Vec::new(), Vec::new());
+        for new in &wanted.columns {
+            let old = editor.table.column(&new.name);
+            let Some(old) = old.filter(|old| new.generated.is_empty() || !old.generated.is_empty())
+            else {
+                generated.push(editor.generate(new));
+                continue;
+            };
+            let mut column = old.clone();
+            // The sink itself follows changes between other types.
+            let is_refined = match editor.target.engine {
+                Engine::Postgres => {
+                    new.is_custom
+                        && ["text", "numeric", "boolean", &new.base].contains(&&*old.declared)
+                        || new.declared == old.declared
+                }
+                Engine::MySql => !old.collation.is_empty() && !new.collation.is_empty(),
+            };
+            if is_refined {
+                (column.declared, column.collation) = (new.declared.clone(), new.collation.clone());
+            }
+            column.is_nullable &= new.is_nullable;
+            let is_changed =
+                created.defaults.get(&new.name).is_some_and(|applied| *applied != new.default);
+            if old.default.is_empty() || is_changed {
+                (column.default, column.sequence) = (new.default.clone(), new.sequence.clone());
+            }
+            if old.identity.is_empty() {
+                column.identity.clone_from(&new.identity);
+            }
+            if old.other_clauses.is_empty() {
+                column.other_clauses.clone_from(&new.other_clauses);
+            }
+            changes.extend(editor.alter_column(old, &column));
+        }
+        changes.extend(generated);
+        changes
+    }
+
+    /// Returns the wanted indexes and constraints that the table lacks.
+    pub(super) fn missing_objects(&self) -> impl Iterator<Item = &Object> {
+        self.wanted
+            .objects
+            .iter()
+            .filter(|object| self.editor.table.object(&object.key()).is_none())
+    }
+
+    /// Returns `created` with everything that the table has or is about to get. It is stored before
+    /// the statements run, so that a crash leaves nothing that looks as if the user had created it.
+    pub(super) fn claimed(&self) -> Created {
+        let (table, mut created) = (self.editor.table, self.created.clone());
+        created.objects.retain(|key, _| table.object(key).is_some());
+        created.defaults.retain(|name, _| table.column(name).is_some());
+        created.generated.retain(|name, _| {
+            table.column(name).is_some_and(|column| !column.generated.is_empty())
+        });
+        for object in &self.wanted.objects {
+            if table.object(&object.key()).is_none_or(|old| !self.is_outdated(old)) {
+                created.objects.insert(object.key(), object.definition.clone());
+            }
+        }
+        for new in &self.wanted.columns {
+            let old = table.column(&new.name);
+            if !new.default.is_empty() {
+                created.defaults.entry(new.name.clone()).or_insert_with(|| new.default.clone());
+            }
+            let target = match old.filter(|old| !old.generated.is_empty()) {
+                _ if new.generated.is_empty() => continue,
+                Some(old) if self.is_current(old, new) => old.generated.clone(),
+                Some(_) => {
+                    created.generated.entry(new.name.clone()).or_default();
+                    continue;
+                }
+                None => String::new(),
+            };
+            created
+                .generated
+                .insert(new.name.clone(), Expression { source: new.generated.clone(), target });
+        }
+        created
+    }
+}
+
+impl Created {
+    pub(super) fn record(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Default { column, default } => {
+                self.defaults.insert(column.clone(), default.clone());
+            }
+            Effect::Generated { column, expression } => {
+                self.generated.insert(
+                    column.clone(),
+                    Expression { source: expression.clone(), target: String::new() },
+                );
+            }
+        }
+    }
+}

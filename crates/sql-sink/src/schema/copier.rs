@@ -1,0 +1,317 @@
+//! The steps of `highwater replicate` and `highwater cutover` that create the target's schema.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::ConnectorError;
+use highwater_database::ReadOnlySession;
+
+use super::changes::{Change, Comparison, Created, Editor};
+use super::dump::{self, Entry, Phase};
+use super::model::{Catalog, Omission, Other, Reason};
+use super::reader::Reader;
+use super::reconcile::{Scope, reconcile};
+use super::runner::Runner;
+use super::script::Script;
+use super::store::Pipeline;
+use super::wanted::Translator;
+use super::{read_only, target_catalog};
+use crate::error::{Result, code, stop};
+use crate::record::{TableName, target_table};
+use crate::settings::Settings;
+use crate::target::Target;
+
+/// The point of a pipeline's life at which its outstanding definitions are created.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    /// The target has the first copy, and the sink continues to write.
+    CaughtUp,
+    /// The sink has stopped, so that triggers and foreign keys can no longer act on its writes.
+    Cutover,
+}
+
+/// A table of the source.
+#[derive(Clone, Debug)]
+pub struct SourceTable {
+    /// The schema, or in MySQL the database.
+    pub schema: String,
+    /// The name within the schema.
+    pub table: String,
+}
+
+/// The facts about a pipeline's source connector that determine the target's schema.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// The source's database.
+    pub database: String,
+    /// The replicated tables. A partition is represented by its topmost partitioned table.
+    pub tables: Vec<SourceTable>,
+    /// Whether the connector excludes or masks columns, or chooses other keys.
+    pub has_column_rules: bool,
+    /// The output of `pg_dump --schema-only`, if the target is to get all its objects.
+    pub dump: Option<String>,
+}
+
+/// The statements that a new pipeline would run, and the objects that it would leave out.
+#[derive(Clone, Debug)]
+pub struct Preview {
+    /// The statements, as a script. It is empty if the target has every table already.
+    pub sql: String,
+    /// The objects that the target would not get.
+    pub omissions: Vec<Omission>,
+}
+
+/// Creates the schema of one pipeline's target.
+pub struct Copier {
+    settings: Settings,
+    topic: String,
+    selection: Selection,
+    entries: Option<Vec<Entry>>,
+}
+
+/// The source's definitions.
+struct Source {
+    catalog: Catalog,
+    others: Vec<Other>,
+}
+
+impl Copier {
+    /// Builds a copier from a sink's configuration, which must contain both passwords.
+    ///
+    /// # Errors
+    /// If the configuration is invalid.
+    pub fn new(
+        config: &BTreeMap<String, String>,
+        selection: Selection,
+    ) -> Result<Self, ConnectorError> {
+        let invalid = |problems: Vec<highwater_connector::Problem>| {
+            let problems: Vec<_> = problems
+                .iter()
+                .map(|problem| format!("{} {}", problem.key, problem.message))
+                .collect();
+            stop(code::TABLE, problems.join("; "), "correct the sink's settings")
+        };
+        let parsed = crate::keys::highwater().parse_known(config).map_err(invalid)?;
+        let mut settings =
+            Settings::new(&parsed, false).map_err(|problem| invalid(vec![problem]))?;
+        let text = |key: &str| config.get(key).cloned().unwrap_or_default();
+        settings.connector = text("name");
+        let entries = selection.dump.as_deref().map(dump::parse);
+        Ok(Self { settings, topic: text("topics"), selection, entries })
+    }
+
+    const fn links(&self) -> bool {
+        !self.settings.checks_foreign_keys
+    }
+
+    async fn source(&self, names: &[TableName]) -> Result<Source> {
+        let missing = || stop(code::TABLE, "schema.source.url is not set", "set it");
+        let mut session =
+            read_only(self.settings.schema_copy.source.as_ref().ok_or_else(missing)?, "source")
+                .await?;
+        let mut reader = Reader::Separate(&mut session);
+        let mut catalog = reader.empty_catalog().await?;
+        reader.fill(&mut catalog, names).await?;
+        let others = if self.entries.is_some() { Vec::new() } else { reader.others().await? };
+        Ok(Source { catalog, others })
+    }
+
+    /// Plans a new pipeline. Each of the script's tables has the name that the sink uses for it.
+    async fn script(&self) -> Result<Script> {
+        let Selection { database, tables, has_column_rules, .. } = &self.selection;
+        let name = |own: &SourceTable| TableName {
+            schema: Some(own.schema.clone()),
+            table: own.table.clone(),
+        };
+        let source = self.source(&tables.iter().map(name).collect::<Vec<_>>()).await?;
+        let mut sink_names = BTreeMap::new();
+        for table in &source.catalog.tables {
+            let copy = target_table(
+                &self.settings,
+                &self.topic,
+                source.catalog.engine,
+                database,
+                &table.name,
+            )?;
+            sink_names.insert(table.name.clone(), copy);
+        }
+        let mut session = read_only(&self.settings.address, "target").await?;
+        let mut reader = Reader::Separate(&mut session);
+        let mut target = target_catalog(&self.settings, &mut reader).await?;
+        reader.fill(&mut target, &sink_names.values().cloned().collect::<Vec<_>>()).await?;
+        let names =
+            sink_names.iter().map(|(from, to)| (from.clone(), target.full_name(to))).collect();
+        let translator =
+            Translator::new(&self.settings, [&source.catalog, &target], &names, *has_column_rules);
+        let mut script = match &self.entries {
+            None => Script::of_tables(&translator, &source.others, self.links()),
+            Some(entries) => {
+                let mut script = Script::of_dump(entries, self.links());
+                for table in
+                    source.catalog.tables.iter().filter(|table| target.table(&table.name).is_none())
+                {
+                    let created = Created { source: table.name.clone(), ..Created::default() };
+                    let (editor, wanted) =
+                        (Editor { target: &target, table }, translator.wanted(table, table).table);
+                    script.tables.push(
+                        Comparison { editor, wanted: &wanted, created: &created, delivered: &[] }
+                            .claimed(),
+                    );
+                }
+                script
+            }
+        };
+        for created in &mut script.tables {
+            created.target = sink_names.get(&created.source).cloned().unwrap_or_default();
+            // The target has yet to show how it spells each expression.
+            created.generated.values_mut().for_each(|expression| expression.target.clear());
+        }
+        Ok(script)
+    }
+
+    /// Plans a new pipeline's statements, and changes nothing.
+    ///
+    /// # Errors
+    /// If a catalog cannot be read.
+    pub async fn preview(&self) -> Result<Preview, ConnectorError> {
+        let script = self.script().await?;
+        Ok(Preview { sql: script.text(self.settings.engine()), omissions: script.all_omissions() })
+    }
+
+    /// Creates what must exist before the first copy. It can be repeated after an interruption.
+    ///
+    /// # Errors
+    /// If a catalog cannot be read, or the connection to the target is lost. A statement that the
+    /// target rejects is reported as an omission instead.
+    pub async fn prepare(&self) -> Result<Preview, ConnectorError> {
+        let mut target = Target::connect(&self.settings).await?;
+        let mut runner = Runner::new(&mut target, &self.settings);
+        runner.lock(true).await?;
+        let script = self.script().await?;
+        self.store_pipeline(&mut runner).await?;
+        for created in &script.tables {
+            runner.store().set_created(&created.target, created).await?;
+        }
+        runner.create_all(script.before.clone()).await?;
+        runner.unlock().await?;
+        Ok(Preview {
+            sql: script.text(self.settings.engine()),
+            omissions: [runner.rejected, script.all_omissions()].concat(),
+        })
+    }
+
+    async fn store_pipeline(&self, runner: &mut Runner<'_>) -> Result<()> {
+        let mut dumped = runner.store().pipeline().await?.dumped;
+        let can_block = |entry: &&Entry| {
+            ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
+        };
+        dumped.extend(self.entries.iter().flatten().filter(can_block).map(Entry::key));
+        runner
+            .store()
+            .set_pipeline(&Pipeline { has_all_columns: !self.selection.has_column_rules, dumped })
+            .await
+    }
+
+    /// Creates everything that the target still lacks, and returns what remains left out. The
+    /// target must have caught up. It can be repeated after an interruption.
+    ///
+    /// # Errors
+    /// As [`Self::prepare`].
+    pub async fn finish(&self, stage: Stage) -> Result<Vec<Omission>, ConnectorError> {
+        let mut target = Target::connect(&self.settings).await?;
+        let mut runner = Runner::new(&mut target, &self.settings);
+        runner.lock(true).await?;
+        self.store_pipeline(&mut runner).await?;
+        let mut session = read_only(&self.settings.address, "target").await?;
+        let mut omissions = self.finish_once(&mut runner, &mut session, stage).await?;
+        // A statement can need an object that a later one has created.
+        if !runner.rejected.is_empty() && runner.successes > 0 {
+            runner.rejected.clear();
+            omissions = self.finish_once(&mut runner, &mut session, stage).await?;
+        }
+        runner.unlock().await?;
+        omissions.append(&mut runner.rejected);
+        Ok(omissions)
+    }
+
+    async fn finish_once(
+        &self,
+        runner: &mut Runner<'_>,
+        session: &mut ReadOnlySession,
+        stage: Stage,
+    ) -> Result<Vec<Omission>> {
+        let is_cutover = stage == Stage::Cutover;
+        let mut managed = runner.store().managed().await?;
+        let source = self
+            .source(&managed.iter().map(|table| table.source.clone()).collect::<Vec<_>>())
+            .await?;
+        let has_column_rules = self.selection.has_column_rules;
+        let links = self.links() || is_cutover;
+        let scope = Scope {
+            tightens: true,
+            skips_lagging: false,
+            adds_foreign_keys: links,
+            has_column_rules,
+        };
+        let outcome = reconcile(runner, session, &source.catalog, &mut managed, scope).await?;
+        let mut script = Script::default();
+        if let Some(entries) = &self.entries {
+            let is_due = |entry: &&Entry| match entry.phase {
+                Phase::BeforeCopy | Phase::AfterCopy => true,
+                Phase::Linking => links,
+                Phase::Cutover => is_cutover,
+                Phase::Never => false,
+            };
+            script = Script::of_dump(entries, links);
+            script.after = entries.iter().filter(is_due).flat_map(Entry::repeated).collect();
+            script.at_cutover.retain(|_| !is_cutover);
+            script.omissions.extend(
+                outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),
+            );
+        } else if !managed.is_empty() {
+            let target = target_catalog(&self.settings, &mut Reader::Separate(session)).await?;
+            let names = managed
+                .iter()
+                .map(|table| (table.source.clone(), target.full_name(&table.name)))
+                .collect();
+            let translator = Translator::new(
+                &self.settings,
+                [&source.catalog, &target],
+                &names,
+                has_column_rules,
+            );
+            script.omissions = outcome.omissions;
+            script.add_others(&translator, &source.others, &outcome.prerequisites);
+            if is_cutover {
+                script.after.append(&mut script.at_cutover);
+            }
+        }
+        runner.create_all(std::mem::take(&mut script.after)).await?;
+        self.refresh_views(runner, is_cutover).await?;
+        Ok(script.all_omissions())
+    }
+
+    /// Fills the dump's materialized views that have no rows yet, or all of them.
+    async fn refresh_views(&self, runner: &mut Runner<'_>, refreshes_all: bool) -> Result<()> {
+        let views: Vec<_> = self
+            .entries
+            .iter()
+            .flatten()
+            .filter(|entry| entry.kind == "MATERIALIZED VIEW")
+            .collect();
+        if views.is_empty() {
+            return Ok(());
+        }
+        let sql = format!(
+            "SELECT schemaname, matviewname, format('REFRESH MATERIALIZED VIEW %I.%I', schemaname, matviewname)
+             FROM pg_matviews WHERE {refreshes_all} OR NOT ispopulated"
+        );
+        let rows = runner.target.query(&sql).await?;
+        let refresh = |view: &&Entry| {
+            let row = rows
+                .iter()
+                .find(|row| row.starts_with(&[view.schema.clone(), view.name.clone()]))?;
+            Some(Change::new("rows of materialized view", &view.name, row.last()?.clone()))
+        };
+        runner.create_all(views.iter().filter_map(refresh).collect()).await
+    }
+}

@@ -1,0 +1,154 @@
+//! Splits the output of `pg_dump --schema-only` into objects, and decides when each is created.
+
+use super::changes::Change;
+
+const HEADER: &str = "\n--\n-- Name: ";
+const TRAILER: &str = "\n--\n-- PostgreSQL database dump complete";
+
+/// The kinds of object that would replicate, react to the sink's DDL, or contain a password.
+const NEVER: [&str; 4] = ["EVENT TRIGGER", "PUBLICATION", "SUBSCRIPTION", "USER MAPPING"];
+
+/// The time at which an object is created.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Phase {
+    BeforeCopy,
+    AfterCopy,
+    /// After the copy if the sink's writes bypass triggers and foreign keys, otherwise at the
+    /// cut-over.
+    Linking,
+    Cutover,
+    Never,
+}
+
+/// One object of a dump.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    /// The kind in `pg_dump`'s spelling, such as `FK CONSTRAINT`.
+    pub(super) kind: String,
+    pub(super) schema: String,
+    /// The name. That of a constraint, a trigger, a rule or a policy begins with its table's.
+    pub(super) name: String,
+    pub(super) sql: String,
+    pub(super) phase: Phase,
+}
+
+impl Entry {
+    /// Returns the text under which the object is recorded as created.
+    pub(super) fn key(&self) -> String {
+        format!("{} {}.{}", self.kind, self.schema, self.name)
+    }
+
+    pub(super) fn change(&self) -> Change {
+        Change::new(
+            &self.kind.to_lowercase().replace("fk constraint", "foreign key"),
+            &self.name,
+            self.sql.clone(),
+        )
+    }
+
+    /// Returns the statements that create the object, or update it if it exists.
+    pub(super) fn repeated(&self) -> Vec<Change> {
+        let with = |text: String| Change { text, ..self.change() };
+        match self.kind.as_str() {
+            // A table that is missing by now is new, and the sink creates it.
+            "TABLE" | "TABLE ATTACH" => Vec::new(),
+            "FUNCTION" | "PROCEDURE" | "VIEW" => {
+                vec![with(self.sql.replacen("CREATE ", "CREATE OR REPLACE ", 1))]
+            }
+            // The sink may have built the index, but not applied `CLUSTER ON` or the like.
+            "INDEX" | "CONSTRAINT" => {
+                let statements = self.sql.split(";\n\nALTER ").enumerate();
+                statements
+                    .map(|(at, sql)| {
+                        with(if at == 0 { sql.to_owned() } else { format!("ALTER {sql}") })
+                    })
+                    .collect()
+            }
+            _ => vec![self.change()],
+        }
+    }
+}
+
+fn phase(kind: &str, name: &str, sql: &str) -> Phase {
+    let is_about = |kinds: &[&str]| {
+        kinds.iter().any(|own| kind.starts_with(own) || kind == "COMMENT" && name.starts_with(own))
+    };
+    let is_key = sql.contains(" PRIMARY KEY (") || sql.contains(" REPLICA IDENTITY USING INDEX ");
+    match kind {
+        _ if is_about(&NEVER) => Phase::Never,
+        "CONSTRAINT" | "INDEX" if is_key => Phase::BeforeCopy,
+        "RULE" if sql.starts_with("CREATE OR REPLACE VIEW") => Phase::AfterCopy,
+        "TRIGGER" | "RULE"
+            if sql.contains(" ENABLE ALWAYS ") || sql.contains(" ENABLE REPLICA ") =>
+        {
+            Phase::Cutover
+        }
+        _ if is_about(&["FK CONSTRAINT", "TRIGGER", "RULE"]) => Phase::Linking,
+        "CONSTRAINT" | "INDEX" | "INDEX ATTACH" | "CHECK CONSTRAINT" | "STATISTICS" | "POLICY"
+        | "ROW SECURITY" | "COMMENT" => Phase::AfterCopy,
+        _ => Phase::BeforeCopy,
+    }
+}
+
+pub(super) fn parse(dump: &str) -> Vec<Entry> {
+    let dump = dump.rsplit_once(TRAILER).map_or(dump, |(objects, _)| objects);
+    let mut entries: Vec<Entry> = Vec::new();
+    for part in dump.split(HEADER).skip(1) {
+        let Some((header, body)) = part.split_once("\n--\n") else { continue };
+        let Some((name, rest)) = header.rsplit_once("; Type: ") else { continue };
+        let Some((kind, rest)) = rest.split_once("; Schema: ") else { continue };
+        let schema = rest.rsplit_once("; Owner: ").map_or(rest, |(schema, _)| schema);
+        let mut sql = body.trim();
+        // Settings for the next object follow the statement.
+        while let Some((before, _)) =
+            sql.rsplit_once('\n').filter(|(_, last)| last.starts_with("SET default_table"))
+        {
+            sql = before.trim_end();
+        }
+        let entry = |kind: &str, sql: &str, phase| Entry {
+            kind: kind.to_owned(),
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+            sql: sql.trim_end_matches(';').to_owned(),
+            phase,
+        };
+        let mut sql = sql.to_owned();
+        let is_forcing = |line: &&str| {
+            line.starts_with("ALTER TABLE ") && line.ends_with(" FORCE ROW LEVEL SECURITY;")
+        };
+        // Forced policies would also apply to the sink.
+        let forcing = sql.lines().find(is_forcing).filter(|_| kind == "TABLE").map(str::to_owned);
+        if let Some(line) = &forcing {
+            sql = sql.replace(line, "").trim_end().to_owned();
+        }
+        // A partitioned table's key is usable only once the partitions' keys are attached.
+        let is_key_of_partition = |key: &Entry| {
+            key.kind == "CONSTRAINT"
+                && key.phase == Phase::BeforeCopy
+                && key.name.ends_with(&format!(" {name}"))
+        };
+        let phase = match kind == "INDEX ATTACH" && entries.iter().any(is_key_of_partition) {
+            true => Phase::BeforeCopy,
+            false => phase(kind, name, &sql),
+        };
+        entries.push(entry(kind, &sql, phase));
+        entries.extend(forcing.map(|line| entry("FORCED ROW SECURITY", &line, Phase::Cutover)));
+    }
+    // A comment must wait for its object.
+    let postponed: Vec<_> = entries
+        .iter()
+        .filter(|entry| entry.phase != Phase::AfterCopy && entry.phase != Phase::BeforeCopy)
+        .cloned()
+        .collect();
+    for comment in entries.iter_mut().filter(|entry| entry.kind == "COMMENT") {
+        let is_subject = |entry: &&Entry| {
+            entry
+                .name
+                .split_once(' ')
+                .is_some_and(|(table, own)| comment.name.ends_with(&format!(" {own} ON {table}")))
+        };
+        comment.phase =
+            postponed.iter().find(is_subject).map_or(comment.phase, |entry| entry.phase);
+    }
+    entries
+}

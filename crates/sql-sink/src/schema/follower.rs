@@ -1,0 +1,152 @@
+//! Lets a running sink follow the definitions in the source's catalog. Records carry no indexes,
+//! constraints, enum labels or generation expressions.
+
+use std::time::{Duration, Instant};
+
+use highwater_connector::Retry;
+
+use super::model::Catalog;
+use super::reader::Reader;
+use super::reconcile::{Scope, reconcile};
+use super::runner::Runner;
+use super::{Level, Reason, read_only};
+use crate::error::{Result, code};
+use crate::settings::Settings;
+use crate::target::Target;
+
+/// The shortest time between two periodic checks of the source's catalog.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest time until statements that the target has rejected are retried.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_hours(6);
+
+/// The factor by which the pause after reading the source's catalog exceeds the time that it took.
+const PAUSE_FACTOR: u32 = 30;
+
+/// The reason that the sink checks the source's catalog.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// A batch has ended, or the sink is idle. The check runs only if it is due.
+    Periodic,
+    /// The next batch has a schema change.
+    Migration,
+    /// The target has rejected a statement.
+    Failure,
+}
+
+/// The state of a sink's checks of the source's catalog.
+pub(crate) struct Follower {
+    due: Instant,
+    /// The source's catalog at the last complete reconciliation.
+    applied: Option<Catalog>,
+    /// The time at which rejected statements are retried, although the catalog has not changed.
+    retry_at: Option<Instant>,
+    retry_interval: Duration,
+    /// Whether the source has refused the login. Further attempts could lock the account.
+    is_refused: bool,
+}
+
+impl Default for Follower {
+    fn default() -> Self {
+        Self {
+            due: Instant::now() + INTERVAL,
+            applied: None,
+            retry_at: None,
+            retry_interval: INTERVAL,
+            is_refused: false,
+        }
+    }
+}
+
+impl Follower {
+    /// Makes the next check compare the target's tables, even if the source has not changed.
+    pub(crate) fn invalidate(&mut self) {
+        self.applied = None;
+    }
+
+    /// Applies the source's definitions, and returns true if it has changed the target. No
+    /// transaction may be open. An unreadable source is only logged.
+    pub(crate) async fn check(
+        &mut self,
+        target: &mut Target,
+        settings: &Settings,
+        occasion: Occasion,
+    ) -> Result<bool> {
+        let is_early = occasion == Occasion::Periodic && Instant::now() < self.due;
+        if settings.schema_copy.level == Level::None || self.is_refused || is_early {
+            return Ok(false);
+        }
+        self.due = Instant::now() + INTERVAL;
+        let mut runner = Runner::new(target, settings);
+        if !runner.lock(occasion != Occasion::Periodic).await? {
+            return Ok(false);
+        }
+        let outcome = self.apply(&mut runner, occasion).await;
+        runner.unlock().await?;
+        let connector = &settings.connector;
+        if let Err(error) = outcome {
+            self.is_refused = error.code == code::LOGIN;
+            if error.retry == Retry::Backoff {
+                self.due = self.due.max(Instant::now() + INTERVAL * 6);
+            }
+            tracing::warn!(
+                connector,
+                error = error.what,
+                "the target's schema cannot follow the source's"
+            );
+        }
+        for omission in &runner.rejected {
+            if let Reason::Rejected(error) = &omission.reason {
+                tracing::warn!(
+                    connector,
+                    kind = omission.kind,
+                    name = omission.name,
+                    error,
+                    "the target rejected a definition"
+                );
+            }
+        }
+        Ok(runner.successes > 0)
+    }
+
+    async fn apply(&mut self, runner: &mut Runner<'_>, occasion: Occasion) -> Result<()> {
+        let (settings, started) = (runner.settings, Instant::now());
+        let mut managed = runner.store().managed().await?;
+        let Some(address) = settings.schema_copy.source.as_ref().filter(|_| !managed.is_empty())
+        else {
+            return Ok(());
+        };
+        let names: Vec<_> = managed.iter().map(|table| table.source.clone()).collect();
+        let mut session = read_only(address, "source").await?;
+        let mut reader = Reader::Separate(&mut session);
+        let mut source = reader.empty_catalog().await?;
+        reader.fill(&mut source, &names).await?;
+        drop(session);
+        self.due = self.due.max(Instant::now() + started.elapsed() * PAUSE_FACTOR);
+        let is_retry = self.retry_at.is_some_and(|at| at <= started);
+        if occasion == Occasion::Periodic && !is_retry && self.applied.as_ref() == Some(&source) {
+            return Ok(());
+        }
+        let scope = Scope {
+            tightens: occasion == Occasion::Periodic
+                && !runner.store().has_running_snapshot().await?,
+            skips_lagging: occasion != Occasion::Failure,
+            adds_foreign_keys: !settings.checks_foreign_keys,
+            has_column_rules: !runner.store().pipeline().await?.has_all_columns,
+        };
+        self.applied = None;
+        let mut session = read_only(&settings.address, "target").await?;
+        let outcome = reconcile(runner, &mut session, &source, &mut managed, scope).await?;
+        if scope.tightens {
+            let is_complete = runner.rejected.is_empty() && !outcome.is_partial;
+            self.retry_interval = if is_complete || !is_retry {
+                INTERVAL
+            } else {
+                (self.retry_interval * 2).min(MAX_RETRY_INTERVAL)
+            };
+            self.retry_at = (!is_complete).then(|| Instant::now() + self.retry_interval);
+            self.applied = Some(source);
+        }
+        Ok(())
+    }
+}

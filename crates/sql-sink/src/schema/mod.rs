@@ -1,0 +1,58 @@
+//! Gives the tables that Highwater creates in a target the rest of their source's definitions.
+//!
+//! Records describe only columns and a key, so everything else comes from the source's catalog.
+//! [`Copier`] serves the command line, and `follower` the running sink. Both use `reconcile`, which
+//! compares the two catalogs and so needs no stored progress.
+//!
+//! - `reader`, `read_postgres`, `read_mysql` and `dump` read definitions into `model`.
+//! - `wanted`, `defaults`, `prerequisites`, `changes` and `script` plan statements, without I/O.
+//! - `runner` runs them, and `store` records what Highwater has created.
+//! - `obstacles` finds what to remove when the target rejects a record or a migration.
+
+mod changes;
+mod copier;
+mod defaults;
+mod dump;
+mod follower;
+mod model;
+mod obstacles;
+mod prerequisites;
+mod read_mysql;
+mod read_postgres;
+mod reader;
+mod reconcile;
+mod runner;
+mod script;
+mod store;
+mod text;
+mod wanted;
+
+use std::time::Duration;
+
+use highwater_database::{Address, ReadOnlySession};
+
+pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
+pub(crate) use self::follower::{Follower, Occasion};
+use self::model::Catalog;
+pub use self::model::{Omission, Reason};
+pub(crate) use self::obstacles::Obstacles;
+use self::reader::{Reader, unreadable_catalog};
+pub(crate) use self::runner::define;
+use crate::error::Result;
+use crate::settings::{Level, Settings};
+
+/// The limit on each query of a catalog.
+const CATALOG_TIMEOUT: Duration = Duration::from_mins(5);
+
+async fn read_only(address: &Address, role: &'static str) -> Result<ReadOnlySession> {
+    ReadOnlySession::connect(address, role, CATALOG_TIMEOUT).await.map_err(unreadable_catalog)
+}
+
+/// Returns the target's catalog without tables, with the default schema that the sink uses.
+async fn target_catalog(settings: &Settings, reader: &mut Reader<'_>) -> Result<Catalog> {
+    let mut catalog = reader.empty_catalog().await?;
+    if let Some(first) = settings.schema.as_deref().and_then(|path| path.split(',').next()) {
+        first.trim().trim_matches('"').clone_into(&mut catalog.default_schema);
+    }
+    Ok(catalog)
+}

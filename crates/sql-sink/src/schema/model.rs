@@ -1,0 +1,254 @@
+//! The definitions of tables and other objects, as the catalog of a source or a target has them.
+
+use serde::Deserialize;
+
+use crate::record::TableName;
+use crate::types::Engine;
+
+/// The definitions that were read from one database.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Catalog {
+    pub(super) engine: Engine,
+    pub(super) is_mariadb: bool,
+    /// The schema of unqualified table names. In MySQL, the database of the URL.
+    pub(super) default_schema: String,
+    pub(super) tables: Vec<Table>,
+    /// PostgreSQL's schemas, extensions, types, collations, functions and sequences.
+    pub(super) prerequisites: Vec<Prerequisite>,
+    /// The names of MySQL's collations.
+    pub(super) collations: Vec<String>,
+}
+
+impl Catalog {
+    /// Returns `name` with the default schema if it has none.
+    pub(super) fn full_name(&self, name: &TableName) -> TableName {
+        let schema = name.schema.clone().unwrap_or_else(|| self.default_schema.clone());
+        TableName { schema: Some(schema), table: name.table.clone() }
+    }
+
+    pub(super) fn table(&self, name: &TableName) -> Option<&Table> {
+        let name = self.full_name(name);
+        self.tables.iter().find(|table| table.name == name)
+    }
+
+    /// Returns the collation clause of the text columns that the sink creates.
+    pub(super) const fn exact_collation(&self) -> &'static str {
+        match (self.engine, self.is_mariadb) {
+            (Engine::Postgres, _) => "",
+            (Engine::MySql, false) => " COLLATE utf8mb4_0900_bin",
+            (Engine::MySql, true) => " COLLATE utf8mb4_nopad_bin",
+        }
+    }
+}
+
+/// A table's definition. Its SQL fragments are in the dialect of the table's database.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Table {
+    pub(super) name: TableName,
+    pub(super) columns: Vec<Column>,
+    /// The columns of the primary key.
+    pub(super) key: Vec<String>,
+    /// Whether the table has no partitions, and records identify its rows by its primary key.
+    pub(super) is_simple: bool,
+    pub(super) objects: Vec<Object>,
+    /// The `PARTITION BY` clause.
+    pub(super) partitioning: String,
+    /// PostgreSQL's partitions at every level, parents first.
+    pub(super) partitions: Vec<Partition>,
+    /// MySQL's table options, without the engine and the auto-increment counter.
+    pub(super) options: String,
+}
+
+impl Table {
+    pub(super) fn column(&self, name: &str) -> Option<&Column> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    pub(super) fn object(&self, key: &str) -> Option<&Object> {
+        self.objects.iter().find(|object| object.key() == key)
+    }
+}
+
+/// A partition of a PostgreSQL table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+pub(super) struct Partition {
+    /// The quoted and qualified name.
+    pub(super) name: String,
+    /// The `PARTITION OF` clause with the bounds.
+    pub(super) clause: String,
+}
+
+/// A column's definition. An empty string means that the column lacks that part.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) declared: String,
+    /// The `COLLATE` clause, with a leading space.
+    pub(super) collation: String,
+    /// Whether the type is an enum, a MySQL set, or a PostgreSQL type that is not built in.
+    pub(super) is_custom: bool,
+    /// The built-in base type of a PostgreSQL domain.
+    pub(super) base: String,
+    /// The labels of an enum or a set.
+    pub(super) labels: Vec<String>,
+    pub(super) is_nullable: bool,
+    /// The expression of the default.
+    pub(super) default: String,
+    /// PostgreSQL's identity clause, or `AUTO_INCREMENT`.
+    pub(super) identity: String,
+    /// The sequence that a PostgreSQL serial column owns.
+    pub(super) sequence: String,
+    /// The `GENERATED ALWAYS AS` clause.
+    pub(super) generated: String,
+    /// MySQL's other clauses, such as `ON UPDATE` and `COMMENT`.
+    pub(super) other_clauses: String,
+    /// The column's line in MySQL's `SHOW CREATE TABLE`.
+    pub(super) line: String,
+}
+
+impl Column {
+    /// Returns the definition for `CREATE TABLE`, `ADD COLUMN` or MySQL's `MODIFY`.
+    pub(super) fn definition(&self, engine: Engine) -> String {
+        let null = match (self.is_nullable, engine) {
+            (false, _) => "NOT NULL",
+            // MariaDB rejects NULL after a generation expression.
+            (true, Engine::MySql) if self.generated.is_empty() => "NULL",
+            (true, _) => "",
+        };
+        let default = if self.default.is_empty() {
+            String::new()
+        } else {
+            format!("DEFAULT {}", self.default)
+        };
+        let mut text = format!("{} {}{}", engine.quoted(&self.name), self.declared, self.collation);
+        for part in [&*self.generated, null, &default, &self.identity, &self.other_clauses] {
+            if !part.is_empty() {
+                text.extend([" ", part]);
+            }
+        }
+        text
+    }
+
+    pub(super) fn has_type_of(&self, other: &Self) -> bool {
+        self.declared == other.declared && self.collation == other.collation
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ObjectKind {
+    #[default]
+    Index,
+    Unique,
+    Exclusion,
+    Check,
+    ForeignKey,
+}
+
+impl ObjectKind {
+    pub(super) const fn noun(self) -> &'static str {
+        match self {
+            Self::Index => "index",
+            Self::Unique => "unique index",
+            Self::Exclusion => "exclusion constraint",
+            Self::Check => "check constraint",
+            Self::ForeignKey => "foreign key",
+        }
+    }
+}
+
+/// An index or a constraint of a table, other than its primary key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Object {
+    pub(super) kind: ObjectKind,
+    pub(super) name: String,
+    /// Whether PostgreSQL creates the object with `ADD CONSTRAINT` instead of `CREATE INDEX`.
+    pub(super) is_constraint: bool,
+    /// In PostgreSQL, the text after the constraint's name or after the index's table. In MySQL,
+    /// the line of `SHOW CREATE TABLE`.
+    pub(super) definition: String,
+    /// The columns of a foreign key, or of an ordinary index without expressions and conditions.
+    pub(super) columns: Vec<String>,
+    /// The table that a foreign key refers to.
+    pub(super) parent: TableName,
+    /// The name of `parent`, as `definition` spells it.
+    pub(super) parent_reference: String,
+    pub(super) parent_columns: Vec<String>,
+    /// A foreign key's `ON DELETE` and `ON UPDATE` clauses, each with a leading space.
+    pub(super) actions: String,
+}
+
+impl Object {
+    /// Returns a text that identifies the object within its table.
+    pub(super) fn key(&self) -> String {
+        format!("{} {}", self.kind.noun(), self.name)
+    }
+}
+
+/// A PostgreSQL object that must exist before a definition can refer to it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Prerequisite {
+    /// `schema`, `extension`, `type`, `collation`, `function` or `sequence`.
+    pub(super) kind: String,
+    pub(super) schema: String,
+    pub(super) name: String,
+    /// The number of a function's arguments.
+    pub(super) arguments: u32,
+    /// The texts by which definitions refer to the object. An extension has one for each member.
+    pub(super) references: Vec<String>,
+    pub(super) sql: String,
+    /// The labels of an enum.
+    pub(super) labels: Vec<String>,
+}
+
+impl Prerequisite {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.kind == other.kind
+            && self.name == other.name
+            && self.arguments == other.arguments
+            && (self.schema == other.schema || self.kind == "extension")
+    }
+}
+
+/// A source object that is not part of a table's definition, such as a view or a trigger.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Other {
+    pub(super) kind: String,
+    pub(super) name: String,
+    /// The table of a trigger, a rule or a policy.
+    pub(super) table: Option<TableName>,
+    pub(super) definition: String,
+    /// The `sql_mode` of a MySQL routine or trigger.
+    pub(super) sql_mode: Option<String>,
+}
+
+/// The reason that an object of the source is missing in the target.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Reason {
+    /// Only `schema.copy=full` creates it.
+    NeedsFull,
+    /// It would act on the sink's writes, so the cut-over creates it.
+    AtCutover,
+    /// It has no equivalent in the target's engine, or does not suit the pipeline's settings.
+    Unsupported,
+    /// The target rejected its statement with this error.
+    Rejected(String),
+}
+
+/// An object of the source that the target does not get.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Omission {
+    /// The reason.
+    pub reason: Reason,
+    /// The kind of object, such as `view`.
+    pub kind: String,
+    /// The object's name.
+    pub name: String,
+    /// The object's definition in the source, or the statement that was rejected.
+    pub definition: String,
+}

@@ -1,0 +1,297 @@
+//! Finds what Highwater has created in the target that prevents a write or a schema change.
+//!
+//! The source has accepted that row or that change, so the obstacle is removed. A later
+//! reconciliation restores whatever the source still has.
+
+use highwater_connector::Retry;
+use highwater_connector::text::show_row_data;
+
+use super::changes::{Change, Created, Editor};
+use super::model::{Catalog, Column, Object, ObjectKind, Table};
+use super::reader::Reader;
+use super::store::Store;
+use super::text::mentions;
+use super::wanted::plain;
+use super::{Level, target_catalog};
+use crate::error::Result;
+use crate::record::{Cell, TableName};
+use crate::settings::Settings;
+use crate::sql::{Dialect as _, literal};
+use crate::target::Target;
+use crate::types::Engine;
+
+/// The parts of the error messages about a NULL in a NOT NULL column.
+const NULL_ERRORS: [&str; 4] = ["SQLSTATE 23502", "it is NULL", "error 1048", "error 1364"];
+
+/// A target table that Highwater has created, as the sink's own session sees it.
+pub(crate) struct Obstacles<'a> {
+    store: Store<'a>,
+    level: Level,
+    catalog: Catalog,
+    table: Table,
+    created: Created,
+}
+
+fn statements(changes: impl IntoIterator<Item = Change>) -> Vec<String> {
+    changes.into_iter().map(|change| change.sql()).collect()
+}
+
+impl<'a> Obstacles<'a> {
+    /// Reads a table's definition. Returns `None` if Highwater has not created the table.
+    pub(crate) async fn read(
+        target: &'a mut Target,
+        settings: &'a Settings,
+        name: &TableName,
+    ) -> Result<Option<Self>> {
+        let (mut store, level) =
+            (Store { target, connector: &settings.connector }, settings.schema_copy.level);
+        if level == Level::None {
+            return Ok(None);
+        }
+        let Some(created) = store.created(name).await? else { return Ok(None) };
+        let mut reader = Reader::Own(store.target, settings.engine());
+        let catalog = target_catalog(settings, &mut reader).await?;
+        let table = reader.tables(&[catalog.full_name(name)].into()).await?.pop();
+        Ok(table.map(|table| Self { store, level, catalog, table, created }))
+    }
+
+    const fn editor(&self) -> Editor<'_> {
+        Editor { target: &self.catalog, table: &self.table }
+    }
+
+    fn own_objects(&self) -> impl Iterator<Item = &Object> {
+        self.table.objects.iter().filter(|object| self.created.objects.contains_key(&object.key()))
+    }
+
+    /// Returns true if Highwater has made this a generated column.
+    pub(crate) fn is_generated(&self, name: &str) -> bool {
+        self.created.generated.contains_key(name)
+            && self.table.column(name).is_some_and(|column| !column.generated.is_empty())
+    }
+
+    /// Returns true if a row can be rejected because the source has a new partition.
+    pub(crate) fn is_partitioned(&self) -> bool {
+        !self.table.partitioning.is_empty()
+    }
+
+    /// Returns the statement after which a generated column accepts the values that records deliver.
+    pub(crate) fn of_delivery(&self, name: &str) -> Vec<String> {
+        let column = self.table.column(name).filter(|_| self.is_generated(name));
+        statements(column.map(|column| self.editor().stop_generating(column)))
+    }
+
+    /// Returns the statements that remove the cause of `error`, with which a row was rejected.
+    /// `cells` has the row's values by column name. A transaction must be open.
+    pub(crate) async fn of_row(
+        &mut self,
+        cells: &[(&str, &Cell)],
+        error: &str,
+    ) -> Result<Vec<String>> {
+        let (error, engine) = (show_row_data(error), self.catalog.engine);
+        let is_about_null = NULL_ERRORS.iter().any(|part| error.contains(part));
+        // The guard of a MySQL upsert cannot name the index.
+        let is_about_any_key = error.contains("same value in a unique index");
+        let is_named = |object: &&Object| {
+            mentions(&error, &object.name) || is_about_any_key && object.kind == ObjectKind::Unique
+        };
+        let is_about_object = !error.contains("does not fit column") && !is_about_null;
+        let named = self.own_objects().filter(is_named).filter(|_| is_about_object);
+        let mut found = statements(named.map(|object| self.editor().drop_object(object)));
+        let has_object = !found.is_empty();
+        for old in self.table.columns.clone() {
+            let cell = cells
+                .iter()
+                .find(|(name, _)| *name == old.name)
+                .map_or(&Cell::Missing, |(_, cell)| *cell);
+            let is_key = self.table.key.contains(&old.name);
+            let is_named = [
+                format!("column {} (", old.name),
+                format!("'{}'", old.name),
+                format!(".{}`", old.name),
+                format!("`{}`", old.name),
+            ]
+            .iter()
+            .any(|part| error.contains(part));
+            let has_own_collation =
+                !["", self.catalog.exact_collation()].contains(&&*old.collation);
+            let is_unfit = match engine {
+                _ if has_object => false,
+                Engine::Postgres => {
+                    old.is_custom && (is_named && !is_about_null || !self.fits(&old, cell).await?)
+                }
+                Engine::MySql if is_about_any_key => is_key && has_own_collation,
+                Engine::MySql => {
+                    is_named
+                        && !is_about_null
+                        && (old.is_custom
+                            || has_own_collation
+                            || old.other_clauses.contains("CHECK"))
+                }
+            };
+            let mut new = if is_unfit { plain(&self.catalog, &old) } else { old.clone() };
+            let has_value = match cell {
+                Cell::Missing => !old.default.is_empty() || !old.identity.is_empty(),
+                cell => *cell != Cell::Null,
+            };
+            if is_about_null && !is_key && !has_value {
+                (new.is_nullable, new.identity) = (true, String::new());
+            }
+            if is_unfit {
+                found.extend(self.dependents(&[&old.name]).await?);
+            }
+            found.extend(statements(self.editor().alter_column(&old, &new)));
+        }
+        Ok(found)
+    }
+
+    /// Returns true if a PostgreSQL column's type accepts a value.
+    async fn fits(&mut self, column: &Column, cell: &Cell) -> Result<bool> {
+        let value = cell.text().map_or("NULL".to_owned(), literal);
+        let target = &mut *self.store.target;
+        target.execute("SAVEPOINT probe").await?;
+        let outcome = target.execute(format!("SELECT {value}::{}", column.declared)).await;
+        target.execute("ROLLBACK TO SAVEPOINT probe; RELEASE SAVEPOINT probe").await?;
+        match outcome {
+            Err(error) if error.retry == Retry::Backoff => Err(error),
+            outcome => Ok(outcome.is_ok()),
+        }
+    }
+
+    /// Returns the statements that remove the views and generated columns that use `columns`.
+    async fn dependents(&mut self, columns: &[&str]) -> Result<Vec<String>> {
+        let uses = |column: &&Column| {
+            self.is_generated(&column.name)
+                && columns.iter().any(|name| mentions(&column.generated, name))
+        };
+        let generated: Vec<_> = self.table.columns.iter().filter(uses).cloned().collect();
+        let names: Vec<_> = columns
+            .iter()
+            .copied()
+            .chain(generated.iter().map(|column| column.name.as_str()))
+            .collect();
+        let mut found = dependents(&mut self.store, &self.table, Some(&names)).await?;
+        // Records deliver MySQL's generated values, so that those columns can stay.
+        found.extend(statements(generated.iter().map(|column| match self.catalog.engine {
+            Engine::Postgres => self.editor().drop_column(column),
+            Engine::MySql => self.editor().stop_generating(column),
+        })));
+        Ok(found)
+    }
+
+    /// Returns groups of statements that remove what can prevent the rejected `ALTER TABLE`
+    /// statement `sql`. The earlier groups cost less to restore.
+    pub(crate) async fn of_statement(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
+        let engine = self.catalog.engine;
+        let is_changed =
+            |column: &&Column| sql.contains(&format!(" {}", engine.quoted(&column.name)));
+        let columns: Vec<_> = self.table.columns.iter().filter(is_changed).cloned().collect();
+        let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
+        let dependents = self.dependents(&names).await?;
+        let foreign_keys = self.foreign_keys().await?;
+        let editor = self.editor();
+        // MySQL rejects the removal of a key that has an auto-increment column.
+        let has_default = |column: &&Column| {
+            self.level == Level::Full
+                && (names.contains(&&*column.name)
+                    || names.is_empty() && !column.identity.is_empty())
+        };
+        let defaults = self.table.columns.iter().filter(has_default).flat_map(|old| {
+            editor.alter_column(
+                old,
+                &Column { default: String::new(), identity: String::new(), ..old.clone() },
+            )
+        });
+        let uses = |object: &&Object| names.iter().any(|name| mentions(&object.definition, name));
+        let mut objects: Vec<_> = self.own_objects().filter(uses).collect();
+        objects.sort_by_key(|object| object.kind != ObjectKind::ForeignKey);
+        let nullable = columns.iter().filter(|column| !self.table.key.contains(&column.name));
+        let nullable = nullable
+            .flat_map(|old| editor.alter_column(old, &Column { is_nullable: true, ..old.clone() }));
+        let generated = names.iter().flat_map(|name| self.of_delivery(name)).collect();
+        let objects = statements(objects.into_iter().map(|object| editor.drop_object(object)));
+        Ok(vec![
+            statements(defaults),
+            dependents,
+            objects,
+            generated,
+            foreign_keys,
+            statements(nullable),
+        ])
+    }
+
+    /// Returns the statements that remove the views and foreign keys that refer to the table.
+    pub(crate) async fn of_removal(&mut self) -> Result<Vec<String>> {
+        let views = dependents(&mut self.store, &self.table, None).await?;
+        Ok([views, self.foreign_keys().await?].concat())
+    }
+
+    /// Returns the statements that drop Highwater's foreign keys that refer to the table.
+    async fn foreign_keys(&mut self) -> Result<Vec<String>> {
+        if self.level != Level::Full {
+            return Ok(Vec::new());
+        }
+        let (engine, name) = (self.catalog.engine, &self.table.name);
+        let sql = match engine {
+            Engine::Postgres => format!(
+                "SELECT conname, format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+                 FROM pg_constraint WHERE confrelid = to_regclass({}) AND conparentid = 0",
+                literal(&engine.qualified(name))
+            ),
+            Engine::MySql => format!(
+                "SELECT constraint_name, CONCAT('ALTER TABLE `', REPLACE(constraint_schema, '`', '``'), '`.`',
+                     REPLACE(table_name, '`', '``'), '` DROP FOREIGN KEY `', REPLACE(constraint_name, '`', '``'), '`')
+                 FROM information_schema.referential_constraints WHERE constraint_schema = {} AND referenced_table_name = {}",
+                literal(name.schema.as_deref().unwrap_or_default()),
+                literal(&name.table)
+            ),
+        };
+        let (rows, managed) = (self.store.target.query(&sql).await?, self.store.managed().await?);
+        let own = |row: Vec<String>| {
+            let [name, sql] = <[String; 2]>::try_from(row).ok()?;
+            let key = Object { kind: ObjectKind::ForeignKey, name, ..Object::default() }.key();
+            managed.iter().any(|table| table.created.objects.contains_key(&key)).then_some(sql)
+        };
+        Ok(rows.into_iter().filter_map(own).collect())
+    }
+}
+
+/// Returns the statements that drop the views, triggers and policies from `pg_dump` that depend on
+/// some `columns` of a table, or on any part of it if `columns` is `None`.
+pub(super) async fn dependents(
+    store: &mut Store<'_>,
+    table: &Table,
+    columns: Option<&[&str]>,
+) -> Result<Vec<String>> {
+    let dumped = store.pipeline().await?.dumped;
+    if dumped.is_empty() || columns.is_some_and(<[&str]>::is_empty) {
+        return Ok(Vec::new());
+    }
+    let oid = format!("to_regclass({})", literal(&Engine::Postgres.qualified(&table.name)));
+    let columns = columns.map_or(String::new(), |names| {
+        let names: Vec<_> = names.iter().map(|name| literal(name)).collect();
+        format!("AND refobjsubid IN (SELECT attnum FROM pg_attribute WHERE attrelid = {oid} AND attname IN ({}))", names.join(", "))
+    });
+    let sql = format!(
+        "WITH RECURSIVE direct AS (SELECT classid, objid FROM pg_depend WHERE refobjid = {oid} {columns}),
+        views(oid, depth) AS (
+            SELECT ev_class, 1 FROM direct JOIN pg_rewrite r ON classid = r.tableoid AND objid = r.oid WHERE rulename = '_RETURN'
+            UNION SELECT ev_class, depth + 1 FROM views JOIN pg_depend ON refobjid = views.oid
+            JOIN pg_rewrite r ON classid = r.tableoid AND objid = r.oid
+            WHERE rulename = '_RETURN' AND ev_class <> views.oid AND depth < 50),
+        found(kind, relation, name, depth) AS (
+            SELECT CASE relkind WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'VIEW' END, oid, NULL::name, max(depth)
+            FROM views JOIN pg_class USING (oid) GROUP BY 1, 2
+            UNION SELECT 'TRIGGER', tgrelid, tgname, 0 FROM direct JOIN pg_trigger t ON classid = t.tableoid AND objid = t.oid
+            UNION SELECT 'POLICY', polrelid, polname, 0 FROM direct JOIN pg_policy p ON classid = p.tableoid AND objid = p.oid)
+        SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name),
+            concat('DROP ', kind, ' ', quote_ident(name) || ' ON ', relation::regclass)
+        FROM found JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace ORDER BY depth DESC"
+    );
+    let own = |row: Vec<String>| {
+        <[String; 2]>::try_from(row)
+            .ok()
+            .filter(|[key, _]| dumped.contains(key))
+            .map(|[_, sql]| sql)
+    };
+    Ok(store.target.query(&sql).await?.into_iter().filter_map(own).collect())
+}

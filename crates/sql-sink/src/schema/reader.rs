@@ -1,0 +1,104 @@
+//! Reads definitions from the catalog of either engine.
+
+use std::collections::BTreeSet;
+
+use highwater_database::{Cause, ReadOnlySession, TextRows};
+
+use super::model::{Catalog, Other, Table};
+use super::{read_mysql, read_postgres};
+use crate::error::{Result, code, retry, stop};
+use crate::record::TableName;
+use crate::target::Target;
+use crate::types::Engine;
+
+/// A session from which definitions are read.
+pub(super) enum Reader<'a> {
+    /// A separate session. PostgreSQL qualifies every name in the definitions that it returns.
+    Separate(&'a mut ReadOnlySession),
+    /// The sink's own session, which also sees the changes of its open transaction.
+    Own(&'a mut Target, Engine),
+}
+
+impl Reader<'_> {
+    pub(super) fn engine(&self) -> Engine {
+        match self {
+            Self::Separate(session) => session.engine(),
+            Self::Own(_, engine) => *engine,
+        }
+    }
+
+    pub(super) fn literal(&self, text: &str) -> String {
+        match self {
+            Self::Separate(session) => session.engine().literal(text),
+            Self::Own(..) => crate::sql::literal(text),
+        }
+    }
+
+    pub(super) async fn rows(&mut self, sql: &str) -> Result<TextRows> {
+        match self {
+            Self::Separate(session) if session.engine() == Engine::Postgres => {
+                let settings =
+                    "SET LOCAL search_path = ''; SET LOCAL standard_conforming_strings = on";
+                session.rows(&format!("{settings}; {sql}")).await.map_err(unreadable_catalog)
+            }
+            Self::Separate(session) => session.rows(sql).await.map_err(unreadable_catalog),
+            Self::Own(target, _) => target.query(sql).await,
+        }
+    }
+
+    /// Returns the database's engine and default schema, in a catalog without tables.
+    pub(super) async fn empty_catalog(&mut self) -> Result<Catalog> {
+        let engine = self.engine();
+        let sql = match engine {
+            Engine::Postgres => "SELECT current_schema(), ''",
+            Engine::MySql => "SELECT DATABASE(), VERSION()",
+        };
+        let facts = match self {
+            Self::Separate(session) => session.rows(sql).await.map_err(unreadable_catalog)?,
+            Self::Own(target, _) => target.query(sql).await?,
+        };
+        let [default_schema, version] = <[String; 2]>::try_from(facts.concat()).unwrap_or_default();
+        let (tables, prerequisites, collations) = Default::default();
+        let is_mariadb = version.contains("MariaDB");
+        Ok(Catalog { engine, is_mariadb, default_schema, tables, prerequisites, collations })
+    }
+
+    /// Fills `catalog` with the named tables that exist, and with what definitions can refer to.
+    pub(super) async fn fill(&mut self, catalog: &mut Catalog, names: &[TableName]) -> Result<()> {
+        let names = names.iter().map(|name| catalog.full_name(name)).collect();
+        catalog.tables = self.tables(&names).await?;
+        match catalog.engine {
+            Engine::Postgres => catalog.prerequisites = read_postgres::prerequisites(self).await?,
+            Engine::MySql => catalog.collations = read_mysql::collations(self).await?,
+        }
+        Ok(())
+    }
+
+    /// Reads the tables that exist. Every name must have a schema.
+    pub(super) async fn tables(&mut self, names: &BTreeSet<TableName>) -> Result<Vec<Table>> {
+        match self.engine() {
+            _ if names.is_empty() => Ok(Vec::new()),
+            Engine::Postgres => read_postgres::tables(self, names).await,
+            Engine::MySql => read_mysql::tables(self, names).await,
+        }
+    }
+
+    pub(super) async fn others(&mut self) -> Result<Vec<Other>> {
+        match self.engine() {
+            Engine::Postgres => read_postgres::others(self).await,
+            Engine::MySql => read_mysql::others(self).await,
+        }
+    }
+}
+
+/// Converts the error of a session that reads a catalog.
+pub(super) fn unreadable_catalog(
+    error: highwater_database::Error,
+) -> highwater_connector::ConnectorError {
+    let what = format!("the definitions cannot be read: {}", error.what);
+    match error.cause {
+        Cause::Connection => retry(code::CONNECTION, what),
+        Cause::Login => stop(code::LOGIN, what, "check the user and the password"),
+        _ => stop(code::TABLE, what, "fix the cause in the database"),
+    }
+}

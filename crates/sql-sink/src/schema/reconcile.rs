@@ -1,0 +1,235 @@
+//! Compares the tables that Highwater has created with the source's present definitions, and
+//! applies the differences. Every step can be repeated after an interruption.
+
+use std::collections::BTreeMap;
+
+use highwater_database::ReadOnlySession;
+
+use super::changes::{Change, Comparison, Editor};
+use super::model::{Catalog, ObjectKind, Omission, Reason, Table};
+use super::prerequisites::{Relocation, creations, new_labels};
+use super::reader::Reader;
+use super::runner::Runner;
+use super::store::Managed;
+use super::wanted::{Translator, Wanted};
+use super::{Level, obstacles, target_catalog};
+use crate::error::Result;
+use crate::record::TableName;
+use crate::settings::{Settings, WriteMode};
+
+/// The changes that one reconciliation may make.
+#[derive(Clone, Copy)]
+pub(super) struct Scope {
+    /// Whether it adds indexes, constraints and real types. Otherwise it only removes obstacles.
+    pub(super) tightens: bool,
+    /// Whether it skips a table whose columns show that the sink has yet to apply a migration.
+    pub(super) skips_lagging: bool,
+    pub(super) adds_foreign_keys: bool,
+    pub(super) has_column_rules: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Loosen,
+    Columns,
+    Indexes,
+    ForeignKeys,
+}
+
+/// The result of a reconciliation.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) omissions: Vec<Omission>,
+    /// The references of the prerequisites that the tables need.
+    pub(super) prerequisites: Vec<String>,
+    /// Whether a table was skipped.
+    pub(super) is_partial: bool,
+}
+
+impl<'a> Translator<'a> {
+    pub(super) fn new(
+        settings: &Settings,
+        [source, target]: [&'a Catalog; 2],
+        names: &'a BTreeMap<TableName, TableName>,
+        has_column_rules: bool,
+    ) -> Self {
+        let (relocation, is_full) =
+            (Relocation::new(source, target, names), settings.schema_copy.level == Level::Full);
+        let has_column_rules = has_column_rules || settings.has_field_list();
+        // A table that keeps deleted rows cannot have the source's constraints.
+        let write_mode = match settings.write_mode {
+            WriteMode::Mirror if !settings.is_exact_copy() => WriteMode::SoftDelete,
+            mode => mode,
+        };
+        Self { source, target, names, relocation, is_full, write_mode, has_column_rules }
+    }
+}
+
+/// A managed table with its source table, its present definition and its wanted definition.
+struct Subject<'a> {
+    managed: &'a mut Managed,
+    source: &'a Table,
+    actual: &'a Table,
+    wanted: Wanted,
+}
+
+pub(super) async fn reconcile(
+    runner: &mut Runner<'_>,
+    session: &mut ReadOnlySession,
+    source: &Catalog,
+    managed: &mut [Managed],
+    scope: Scope,
+) -> Result<Outcome> {
+    let settings = runner.settings;
+    let listed: Vec<_> = managed.iter().map(|table| table.name.clone()).collect();
+    let mut target = target_catalog(settings, &mut Reader::Separate(session)).await?;
+    let names =
+        managed.iter().map(|table| (table.source.clone(), target.full_name(&table.name))).collect();
+    let (mut outcome, mut read_at) = (Outcome::default(), None);
+    let steps = [Step::Loosen, Step::Columns, Step::Indexes, Step::ForeignKeys];
+    for step in steps.into_iter().filter(|step| scope.tightens || *step == Step::Loosen) {
+        if read_at.replace(runner.successes) != Some(runner.successes) {
+            Reader::Separate(session).fill(&mut target, &listed).await?;
+        }
+        let translator =
+            Translator::new(settings, [source, &target], &names, scope.has_column_rules);
+        let mut subjects = Vec::new();
+        for managed in managed.iter_mut() {
+            let Some((own, actual)) =
+                source.table(&managed.source).zip(target.table(&managed.name))
+            else {
+                continue;
+            };
+            let is_lagging = managed.delivered.is_empty()
+                || managed.delivered.iter().any(|name| own.column(name).is_none());
+            if scope.skips_lagging && is_lagging {
+                outcome.is_partial = true;
+                continue;
+            }
+            subjects.push(Subject {
+                managed,
+                source: own,
+                actual,
+                wanted: translator.wanted(own, actual),
+            });
+        }
+        if step == Step::Loosen {
+            let needed = translator
+                .relocation
+                .needed(&subjects.iter().map(|subject| &subject.wanted).collect::<Vec<_>>());
+            outcome.prerequisites = needed.iter().flat_map(|own| own.references.clone()).collect();
+            runner
+                .create_all(
+                    [new_labels(&target, &needed), creations(&target, &needed, &[])].concat(),
+                )
+                .await?;
+        }
+        for subject in &mut subjects {
+            apply_step(runner, &target, subject, step, scope, &mut outcome).await?;
+        }
+    }
+    Ok(outcome)
+}
+
+async fn apply_step(
+    runner: &mut Runner<'_>,
+    target: &Catalog,
+    subject: &mut Subject<'_>,
+    step: Step,
+    scope: Scope,
+    outcome: &mut Outcome,
+) -> Result<()> {
+    let Subject { managed, source, actual, wanted } = subject;
+    let editor = Editor { target, table: actual };
+    let comparison = Comparison {
+        editor,
+        wanted: &wanted.table,
+        created: &managed.created,
+        delivered: &managed.delivered,
+    };
+    let mut created = comparison.claimed();
+    // `pg_dump` creates the objects of a partitioned table, because it keeps the partitions' names.
+    let missing = comparison.missing_objects().filter(|_| actual.partitioning.is_empty());
+    let (keys, indexes): (Vec<_>, Vec<_>) =
+        missing.partition(|object| object.kind == ObjectKind::ForeignKey);
+    let changes = match step {
+        Step::Loosen => comparison.loosening(),
+        Step::Columns => comparison.columns(),
+        Step::Indexes => indexes.into_iter().map(|object| editor.add_object(object)).collect(),
+        Step::ForeignKeys => {
+            outcome.omissions.append(&mut wanted.omissions);
+            let changes = keys.into_iter().map(|object| editor.add_object(object));
+            match scope.adds_foreign_keys {
+                true => changes.collect(),
+                false => {
+                    outcome
+                        .omissions
+                        .extend(changes.map(|change| change.omitted(Reason::AtCutover)));
+                    Vec::new()
+                }
+            }
+        }
+    };
+    if created != managed.created || step == Step::Loosen && !changes.is_empty() {
+        runner.store().set_created(&managed.name, &created).await?;
+    }
+    managed.created = created.clone();
+    // A new expression can need a column that the sink has yet to add.
+    let has_all_columns = source
+        .columns
+        .iter()
+        .all(|own| !own.generated.is_empty() || actual.column(&own.name).is_some());
+    let is_final = has_all_columns || scope.tightens && !scope.skips_lagging;
+    for group in
+        changes.chunk_by(|first, second| !first.start.is_empty() && first.start == second.start)
+    {
+        for change in apply_group(runner, actual, group, is_final).await? {
+            change.effect.iter().for_each(|effect| created.record(effect));
+        }
+    }
+    if created != managed.created {
+        runner.store().set_created(&managed.name, &created).await?;
+        managed.created = created;
+    }
+    Ok(())
+}
+
+/// Runs the clauses of one table together, so that it is rewritten once, or separately if the target
+/// rejects that. Returns those that succeeded.
+async fn apply_group<'a>(
+    runner: &mut Runner<'_>,
+    table: &Table,
+    group: &'a [Change],
+    is_final: bool,
+) -> Result<Vec<&'a Change>> {
+    if let [first, _, ..] = group {
+        let clauses: Vec<_> = group.iter().map(|change| change.text.as_str()).collect();
+        if runner.attempt(&format!("{}{}", first.start, clauses.join(", ")), None).await?.is_none()
+        {
+            return Ok(group.iter().collect());
+        }
+    }
+    let mut applied = Vec::new();
+    for change in group {
+        let sql = change.sql();
+        let mut error = runner.attempt(&sql, None).await?;
+        let is_blocked = error.as_ref().is_some_and(|error| {
+            ["SQLSTATE 0A000", "SQLSTATE 2BP01"].iter().any(|code| error.what.contains(code))
+        });
+        if let Some(column) = change.column.as_deref().filter(|_| is_blocked) {
+            let drops = obstacles::dependents(&mut runner.store(), table, Some(&[column])).await?;
+            if !drops.is_empty() {
+                error = runner.attempt(&format!("{}; {sql}", drops.join("; ")), None).await?;
+            }
+        }
+        let Some(error) = error else {
+            applied.push(change);
+            continue;
+        };
+        runner.reject(change, &error);
+        if let Some(sql) = change.otherwise.as_ref().filter(|_| is_final) {
+            runner.attempt(sql, None).await?;
+        }
+    }
+    Ok(applied)
+}

@@ -1,0 +1,178 @@
+//! Runs planned statements in the target, and collects those that it rejects.
+
+use std::time::Duration;
+
+use highwater_connector::text::show_row_data;
+use highwater_connector::{ConnectorError, Retry};
+
+use super::changes::Change;
+use super::model::{Omission, Reason};
+use super::store::Store;
+use crate::error::{Result, code};
+use crate::settings::Settings;
+use crate::sql::literal;
+use crate::target::Target;
+use crate::types::Engine;
+
+/// The mode in which MySQL reads the output of `SHOW CREATE`, and rejects values that do not fit.
+const SQL_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
+
+/// The number of attempts at a statement that meets a deadlock or a lock timeout.
+const ATTEMPTS: u32 = 3;
+
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The errors which mean that an object, a primary key, a partition or an identity exists already.
+const DUPLICATE: [&str; 9] = [
+    "SQLSTATE 42P06",
+    "SQLSTATE 42P07",
+    "SQLSTATE 42710",
+    "SQLSTATE 42723",
+    "SQLSTATE 42P16",
+    "SQLSTATE 55000",
+    "error 1050:",
+    "error 1304:",
+    "error 1359:",
+];
+
+/// Runs one DDL statement, whose text follows the conventions of the source's catalog.
+pub(crate) async fn define(
+    target: &mut Target,
+    engine: Engine,
+    sql: &str,
+    sql_mode: Option<&str>,
+) -> Result<()> {
+    if engine == Engine::Postgres {
+        return target
+            .execute(format!("SET LOCAL check_function_bodies = off; {sql}"))
+            .await
+            .map(drop);
+    }
+    // MySQL 8 rejects this mode of MariaDB.
+    let modes: Vec<_> = sql_mode
+        .unwrap_or(SQL_MODE)
+        .split(',')
+        .filter(|mode| *mode != "NO_AUTO_CREATE_USER")
+        .collect();
+    target
+        .execute(format!(
+            "SET @highwater_mode = @@sql_mode, sql_mode = {}",
+            literal(&modes.join(","))
+        ))
+        .await?;
+    let outcome = target.execute(sql).await;
+    outcome.and(target.execute("SET sql_mode = @highwater_mode").await).map(drop)
+}
+
+/// Runs statements outside a transaction.
+pub(super) struct Runner<'a> {
+    pub(super) target: &'a mut Target,
+    pub(super) settings: &'a Settings,
+    /// The number of statements that have succeeded.
+    pub(super) successes: usize,
+    pub(super) rejected: Vec<Omission>,
+}
+
+impl<'a> Runner<'a> {
+    pub(super) const fn new(target: &'a mut Target, settings: &'a Settings) -> Self {
+        Self { target, settings, successes: 0, rejected: Vec::new() }
+    }
+
+    pub(super) fn store(&mut self) -> Store<'_> {
+        Store { target: self.target, connector: &self.settings.connector }
+    }
+
+    /// Returns the name of the lock that lets one session at a time change the pipeline's schema.
+    fn lock_name(&self) -> String {
+        let name = literal(&format!("highwater schema {}", self.settings.connector));
+        match self.settings.engine() {
+            Engine::Postgres => format!("hashtextextended({name}, 0)"),
+            Engine::MySql => format!("SHA1(CONCAT(DATABASE(), {name}))"),
+        }
+    }
+
+    /// Takes the lock. Returns false if another session has it and `waits` is false.
+    pub(super) async fn lock(&mut self, waits: bool) -> Result<bool> {
+        let sql = match self.settings.engine() {
+            Engine::Postgres => format!("SELECT pg_try_advisory_lock({})::int", self.lock_name()),
+            Engine::MySql => format!("SELECT GET_LOCK({}, 0)", self.lock_name()),
+        };
+        while self.target.query(&sql).await?.concat() != ["1"] {
+            if !waits {
+                return Ok(false);
+            }
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+        }
+        Ok(true)
+    }
+
+    pub(super) async fn unlock(&mut self) -> Result<()> {
+        let function = if self.settings.engine() == Engine::Postgres {
+            "pg_advisory_unlock"
+        } else {
+            "RELEASE_LOCK"
+        };
+        self.target.query(&format!("SELECT {function}({})", self.lock_name())).await.map(drop)
+    }
+
+    /// Runs a statement. Returns the error with which the target rejected it, if any, and fails
+    /// only if the connection is lost.
+    pub(super) async fn attempt(
+        &mut self,
+        sql: &str,
+        sql_mode: Option<&str>,
+    ) -> Result<Option<ConnectorError>> {
+        tracing::info!(
+            connector = self.settings.connector,
+            sql,
+            "changing the schema of the target"
+        );
+        let mut attempt = 1;
+        loop {
+            match define(self.target, self.settings.engine(), sql, sql_mode).await {
+                Ok(()) => {
+                    self.successes += 1;
+                    return Ok(None);
+                }
+                Err(error) if error.code == code::INTERRUPTED && attempt < ATTEMPTS => attempt += 1,
+                Err(error) if error.retry == Retry::Backoff && error.code != code::INTERRUPTED => {
+                    return Err(error);
+                }
+                Err(error) => return Ok(Some(error)),
+            }
+        }
+    }
+
+    pub(super) fn reject(&mut self, change: &Change, error: &ConnectorError) {
+        self.rejected.push(change.clone().omitted(Reason::Rejected(error.what.clone())));
+    }
+
+    /// Creates objects unless they exist. Rejected statements are repeated while others succeed,
+    /// because they may depend on those.
+    pub(super) async fn create_all(&mut self, mut changes: Vec<Change>) -> Result<()> {
+        loop {
+            let (mut failed, mut has_progress) = (Vec::new(), false);
+            for change in changes {
+                match self.attempt(&change.sql(), change.sql_mode.as_deref()).await? {
+                    Some(error) if is_duplicate(&change, &error) => {}
+                    Some(error) => failed.push((change, error)),
+                    None => has_progress = true,
+                }
+            }
+            if failed.is_empty() || !has_progress {
+                failed.iter().for_each(|(change, error)| self.reject(change, error));
+                return Ok(());
+            }
+            changes = failed.into_iter().map(|(change, _)| change).collect();
+        }
+    }
+}
+
+fn is_duplicate(change: &Change, error: &ConnectorError) -> bool {
+    let what = show_row_data(&error.what);
+    // Only an extension's owner may comment on it, and its own comment is there already.
+    change.text.starts_with("COMMENT ON EXTENSION")
+        || change.kind == "table attach" && what.contains("SQLSTATE 42809")
+        || !change.text.starts_with("CREATE OR REPLACE")
+            && DUPLICATE.iter().any(|code| what.contains(code))
+}

@@ -1,0 +1,262 @@
+//! Plans everything that a new pipeline creates in its target, without I/O.
+
+use highwater_connector::Generation;
+
+use super::changes::{Change, Comparison, Created, Editor};
+use super::dump::{Entry, Phase};
+use super::model::{Column, ObjectKind, Omission, Other, Reason, Table};
+use super::prerequisites::{creations, new_labels};
+use super::text::replace_name;
+use super::wanted::Translator;
+use crate::record::TableName;
+use crate::settings::WriteMode;
+use crate::sql::{Dialect as _, MARKER};
+use crate::types::Engine;
+
+/// The statements of a new pipeline, in the order in which they run.
+#[derive(Default)]
+pub(super) struct Script {
+    /// The statements that `highwater replicate` runs before it starts the pipeline.
+    pub(super) before: Vec<Change>,
+    /// The tables that `before` creates, each with its source table.
+    pub(super) tables: Vec<Created>,
+    /// The statements with which the sink is expected to create the other tables.
+    pub(super) by_sink: Vec<Change>,
+    pub(super) after: Vec<Change>,
+    pub(super) at_cutover: Vec<Change>,
+    pub(super) omissions: Vec<Omission>,
+}
+
+impl Script {
+    /// Plans the tables that the target lacks. `links` is true if foreign keys need not wait for
+    /// the cut-over.
+    pub(super) fn of_tables(translator: &Translator<'_>, others: &[Other], links: bool) -> Self {
+        let (target, mut script) = (translator.target, Self::default());
+        let (mut tables, mut all_wanted, mut foreign_keys) = (Vec::new(), Vec::new(), Vec::new());
+        for source in &translator.source.tables {
+            let Some(name) =
+                translator.names.get(&source.name).filter(|name| target.table(name).is_none())
+            else {
+                continue;
+            };
+            let mut table = translator.predicted(source, name);
+            let mut wanted = translator.wanted(source, &table);
+            let is_created_early = is_created_early(translator, source, name);
+            if is_created_early {
+                table.columns = wanted
+                    .table
+                    .columns
+                    .iter()
+                    .map(|column| first_form(target.engine, source, column))
+                    .collect();
+            }
+            let change = Change::new(
+                "table",
+                &name.to_string(),
+                creation(translator, source, &table, is_created_early),
+            );
+            let editor = Editor { target, table: &table };
+            let created = Created { source: source.name.clone(), ..Created::default() };
+            let comparison =
+                Comparison { editor, wanted: &wanted.table, created: &created, delivered: &[] };
+            script.after.extend(comparison.columns());
+            for object in comparison.missing_objects() {
+                let list = if object.kind == ObjectKind::ForeignKey {
+                    &mut foreign_keys
+                } else {
+                    &mut script.after
+                };
+                list.push(editor.add_object(object));
+            }
+            if is_created_early {
+                script.tables.push(comparison.claimed());
+                tables.push(change);
+            } else {
+                script.by_sink.push(change);
+            }
+            script.omissions.append(&mut wanted.omissions);
+            all_wanted.push(wanted);
+        }
+        if all_wanted.is_empty() {
+            return script;
+        }
+        let needed = translator.relocation.needed(&all_wanted.iter().collect::<Vec<_>>());
+        let schemas: Vec<_> =
+            all_wanted.iter().filter_map(|wanted| wanted.table.name.schema.as_deref()).collect();
+        script.before =
+            [creations(target, &needed, &schemas), new_labels(target, &needed), tables].concat();
+        if links { &mut script.after } else { &mut script.at_cutover }.append(&mut foreign_keys);
+        let references: Vec<_> = needed.iter().flat_map(|own| own.references.clone()).collect();
+        script.add_others(translator, others, &references);
+        script
+    }
+
+    /// Plans the views, routines and triggers. `created` has the references of those that exist
+    /// already as prerequisites.
+    pub(super) fn add_others(
+        &mut self,
+        translator: &Translator<'_>,
+        others: &[Other],
+        created: &[String],
+    ) {
+        let Translator { source, target, names, .. } = translator;
+        let keeps_name = |(from, to): (&TableName, &TableName)| {
+            from.table == to.table
+                && (source.engine == Engine::MySql || from.schema == to.schema)
+                && (source.engine == Engine::Postgres
+                    || to.schema.as_ref() == Some(&target.default_schema))
+        };
+        let is_copyable = translator.is_same_engine()
+            && translator.write_mode == WriteMode::Mirror
+            && !translator.has_column_rules
+            && names.iter().all(keeps_name);
+        let is_wanted = |other: &&Other| {
+            other.table.as_ref().is_none_or(|table| names.contains_key(table))
+                && !created.contains(&translator.relocation.apply(&other.name))
+        };
+        for Other { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted) {
+            let [from, to] =
+                [source, target].map(|catalog| Engine::MySql.quoted(&catalog.default_schema));
+            let sql = definition.replace(&format!("{from}."), &format!("{to}."));
+            // The copy must not read or write the source's database.
+            let names_source =
+                from != to && replace_name(&sql, &source.default_schema, "\0").contains("\0.");
+            let change = Change { sql_mode: sql_mode.clone(), ..Change::new(kind, name, sql) };
+            let reason = match kind.as_str() {
+                _ if !is_copyable || kind.starts_with("event") => Reason::Unsupported,
+                _ if !translator.is_full => Reason::NeedsFull,
+                _ if source.engine == Engine::Postgres || names_source || definition.is_empty() => {
+                    Reason::Unsupported
+                }
+                "trigger" => {
+                    self.at_cutover.push(change);
+                    continue;
+                }
+                _ => {
+                    self.after.push(change);
+                    continue;
+                }
+            };
+            self.omissions.push(Omission {
+                reason,
+                kind: kind.clone(),
+                name: name.clone(),
+                definition: definition.clone(),
+            });
+        }
+    }
+
+    /// Takes all statements from the output of `pg_dump`.
+    pub(super) fn of_dump(entries: &[Entry], links: bool) -> Self {
+        let mut script = Self::default();
+        for entry in entries {
+            match entry.phase {
+                Phase::BeforeCopy => script.before.push(entry.change()),
+                Phase::AfterCopy => script.after.push(entry.change()),
+                Phase::Linking if links => script.after.push(entry.change()),
+                Phase::Linking | Phase::Cutover => script.at_cutover.push(entry.change()),
+                Phase::Never if entry.kind == "COMMENT" => {}
+                // A user mapping has a password.
+                Phase::Never => script.omissions.push(
+                    Change { text: String::new(), ..entry.change() }.omitted(Reason::Unsupported),
+                ),
+            }
+        }
+        script
+    }
+
+    /// Returns the omissions, including what waits for the cut-over.
+    pub(super) fn all_omissions(&self) -> Vec<Omission> {
+        let postponed = self.at_cutover.iter().filter(|change| change.kind != "comment");
+        postponed
+            .map(|change| change.clone().omitted(Reason::AtCutover))
+            .chain(self.omissions.clone())
+            .collect()
+    }
+
+    /// Returns the statements as a script for the target's own client.
+    pub(super) fn text(&self, engine: Engine) -> String {
+        let mut text = String::new();
+        let parts = [
+            ("Before the first copy", &self.before),
+            ("By the sink, with each table's first record", &self.by_sink),
+            ("After the first copy", &self.after),
+            ("At the cut-over", &self.at_cutover),
+        ];
+        for (title, changes) in parts.into_iter().filter(|(_, changes)| !changes.is_empty()) {
+            if text.is_empty() && engine == Engine::Postgres {
+                text += "SET check_function_bodies = off;\n";
+            }
+            text += &format!("\n-- {title}\n");
+            text.extend(changes.iter().map(|change| match change.sql_mode {
+                Some(_) => format!("DELIMITER ;;\n{} ;;\nDELIMITER ;\n", change.sql()),
+                None => format!("{};\n", change.sql()),
+            }));
+        }
+        text
+    }
+}
+
+/// Returns true if a table can be created from the source's catalog alone. The columns or the key
+/// of any other table depend on its records, so that the sink must create it.
+fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableName) -> bool {
+    let is_stored =
+        |name: &String| source.column(name).is_some_and(|column| column.generated.is_empty());
+    translator.is_same_engine()
+        && translator.write_mode == WriteMode::Mirror
+        && !translator.has_column_rules
+        && source.is_simple
+        && source.key.iter().all(is_stored)
+        && name.table.len() <= 63
+}
+
+/// Returns a column as `CREATE TABLE` has it. The parts that the target can reject, without the
+/// whole table having to fail, follow after the first copy.
+fn first_form(engine: Engine, source: &Table, wanted: &Column) -> Column {
+    let mut column = wanted.clone();
+    if engine == Engine::Postgres {
+        column.default.clear();
+    }
+    // MySQL's auto-increment column must begin an index.
+    if engine == Engine::Postgres || source.key.first() != Some(&column.name) {
+        column.identity.clear();
+    }
+    column
+}
+
+fn creation(
+    translator: &Translator<'_>,
+    source: &Table,
+    table: &Table,
+    is_created_early: bool,
+) -> String {
+    let Translator { source: catalog, target, is_full, .. } = translator;
+    let engine = target.engine;
+    let is_verbatim = engine == Engine::MySql
+        && is_created_early
+        && *is_full
+        && catalog.is_mariadb == target.is_mariadb;
+    let definition = |column: &Column| match source.column(&column.name) {
+        Some(own)
+            if is_verbatim
+                && own.identity == column.identity
+                && own.collation == column.collation =>
+        {
+            own.line.clone()
+        }
+        _ => column.definition(engine),
+    };
+    let mut parts: Vec<_> = table.columns.iter().map(definition).collect();
+    let key: Vec<_> = table.key.iter().map(|name| engine.quoted(name)).collect();
+    parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", key.join(", "))));
+    let options = match engine {
+        Engine::Postgres => String::new(),
+        Engine::MySql if is_verbatim => format!(" ENGINE=InnoDB {}", source.options),
+        Engine::MySql => format!(" ENGINE=InnoDB COMMENT='{MARKER}{}'", Generation::mint()),
+    };
+    format!(
+        "CREATE TABLE {} (\n    {}\n){options}",
+        engine.qualified(&table.name),
+        parts.join(",\n    ")
+    )
+}

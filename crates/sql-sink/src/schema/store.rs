@@ -1,0 +1,112 @@
+//! Stores what Highwater has created in the target, in extra rows of `highwater_tables`.
+//!
+//! A table's row is named `+` and the table. The row `+` belongs to the whole pipeline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::changes::Created;
+use crate::error::Result;
+use crate::record::{TableName, source_table};
+use crate::sql::{created_row, literal};
+use crate::target::Target;
+
+/// The stored facts about a pipeline that the sink's settings lack.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Pipeline {
+    /// Whether `highwater replicate` found no rule that excludes or masks a column.
+    pub(super) has_all_columns: bool,
+    /// The objects that came from `pg_dump`, by `Entry::key`.
+    pub(super) dumped: BTreeSet<String>,
+}
+
+/// A target table that Highwater has created.
+pub(super) struct Managed {
+    pub(super) source: TableName,
+    /// The table's name in the sink, which may lack a schema.
+    pub(super) name: TableName,
+    /// The columns whose values records deliver. Empty until the table's first record.
+    pub(super) delivered: Vec<String>,
+    pub(super) created: Created,
+}
+
+pub(super) struct Store<'a> {
+    pub(super) target: &'a mut Target,
+    pub(super) connector: &'a str,
+}
+
+impl Store<'_> {
+    async fn rows(&mut self, condition: &str) -> Result<BTreeMap<String, String>> {
+        let sql = format!(
+            "SELECT target_table, source_name FROM highwater_tables WHERE connector = {} AND target_table {condition}",
+            literal(self.connector)
+        );
+        let pair =
+            |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, json]| (name, json));
+        Ok(self.target.query(&sql).await?.into_iter().filter_map(pair).collect())
+    }
+
+    pub(super) async fn pipeline(&mut self) -> Result<Pipeline> {
+        let rows = self.rows("= '+'").await?;
+        Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()).unwrap_or_default())
+    }
+
+    pub(super) async fn set_pipeline(&mut self, pipeline: &Pipeline) -> Result<()> {
+        self.target.store_row("'+'", &serde_json::to_string(pipeline).unwrap_or_default()).await
+    }
+
+    /// Returns what Highwater has created for a table, or `None` if the table is the user's.
+    pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<Created>> {
+        let rows = self.rows(&format!("= {}", created_row(table))).await?;
+        Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()))
+    }
+
+    pub(super) async fn set_created(&mut self, table: &TableName, created: &Created) -> Result<()> {
+        self.target
+            .store_row(&created_row(table), &serde_json::to_string(created).unwrap_or_default())
+            .await
+    }
+
+    /// Lists the tables that `highwater replicate` or the sink has created.
+    pub(super) async fn managed(&mut self) -> Result<Vec<Managed>> {
+        let (mut rows, mut managed) = (self.rows("LIKE '+_%'").await?, Vec::new());
+        let parse = |json: String| serde_json::from_str::<Created>(&json).ok();
+        let mappings = self.target.mappings(None).await?;
+        for mapping in
+            mappings.iter().filter(|mapping| mapping.member.is_none() && !mapping.is_dropped)
+        {
+            let stored = rows.remove(&format!("+{}", mapping.table)).and_then(parse);
+            let created = stored.or_else(|| mapping.is_created.then(Created::default));
+            let is_in_place = !mapping.is_shared && mapping.table == mapping.wanted;
+            let Some(((_, origin), created)) =
+                mapping.origin.as_ref().zip(created).filter(|_| is_in_place)
+            else {
+                continue;
+            };
+            let names = mapping.columns.iter().map(|column| column.name.clone());
+            let delivered = names.filter(|name| mapping.column_named(name).is_some()).collect();
+            managed.push(Managed {
+                source: source_table(origin),
+                name: mapping.table.clone(),
+                delivered,
+                created,
+            });
+        }
+        for (row, json) in rows {
+            let Some(created) = parse(json).filter(|created| row == format!("+{}", created.target))
+            else {
+                continue;
+            };
+            let (source, name) = (created.source.clone(), created.target.clone());
+            managed.push(Managed { source, name, delivered: Vec::new(), created });
+        }
+        Ok(managed)
+    }
+
+    /// Returns true if the sink is in the middle of a table's snapshot.
+    pub(super) async fn has_running_snapshot(&mut self) -> Result<bool> {
+        Ok(!self.rows("LIKE '#%' AND source_name LIKE '%\"snapshot\":\"%'").await?.is_empty())
+    }
+}

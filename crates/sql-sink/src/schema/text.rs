@@ -1,0 +1,116 @@
+//! Splits and searches the SQL text that catalogs print.
+
+use sha2::{Digest as _, Sha256};
+
+/// Splits MySQL's text at separators outside quotes and parentheses. Empty parts are left out.
+pub(super) fn split(text: &str, is_separator: impl Fn(char) -> bool) -> Vec<&str> {
+    let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0_u32);
+    let (mut quote, mut is_escaped) = (None, false);
+    for (at, letter) in text.char_indices() {
+        match (quote, letter) {
+            _ if is_escaped => is_escaped = false,
+            (Some('\''), '\\') => is_escaped = true,
+            (Some(open), _) if open == letter => quote = None,
+            (Some(_), _) => {}
+            (None, '\'' | '`') => quote = Some(letter),
+            (None, '(') => depth += 1,
+            (None, ')') => depth = depth.saturating_sub(1),
+            (None, _) if depth == 0 && is_separator(letter) => {
+                parts.push(text[start..at].trim());
+                start = at + letter.len_utf8();
+            }
+            (None, _) => {}
+        }
+    }
+    parts.push(text[start..].trim());
+    parts.retain(|part| !part.is_empty());
+    parts
+}
+
+pub(super) fn words(text: &str) -> Vec<&str> {
+    split(text, char::is_whitespace)
+}
+
+/// Returns the comma-separated items between the first `(` and the last `)`.
+pub(super) fn items(text: &str) -> Vec<&str> {
+    let inside = text.split_once('(').and_then(|(_, rest)| rest.rsplit_once(')'));
+    split(inside.map_or("", |(inside, _)| inside), |letter| letter == ',')
+}
+
+/// Returns the name in a MySQL identifier, which may have backticks.
+pub(super) fn identifier(text: &str) -> String {
+    let inside = text.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
+    inside.map_or_else(|| text.to_owned(), |inside| inside.replace("``", "`"))
+}
+
+/// Returns the value of a MySQL string literal, or `None` if `text` is something else.
+pub(super) fn string_value(text: &str) -> Option<String> {
+    let mut letters = text.strip_prefix('\'')?.strip_suffix('\'')?.chars();
+    let mut value = String::new();
+    while let Some(letter) = letters.next() {
+        value.push(match letter {
+            '\'' => letters.next().filter(|next| *next == '\'')?,
+            '\\' => match letters.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                '0' => '\0',
+                'Z' => '\x1a',
+                other => other,
+            },
+            _ => letter,
+        });
+    }
+    Some(value)
+}
+
+/// Returns the positions at which `name` occurs in `text`, and is not part of a longer name.
+fn positions<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
+    let is_part = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '$');
+    text.match_indices(name).map(|(at, _)| at).filter(move |at| {
+        !name.is_empty()
+            && !text[..*at].ends_with(is_part)
+            && !text[at + name.len()..].starts_with(is_part)
+    })
+}
+
+pub(super) fn mentions(text: &str, name: &str) -> bool {
+    positions(text, name).next().is_some()
+}
+
+/// Replaces each mention of the name `from`.
+pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
+    let (mut result, mut done) = (String::new(), 0);
+    for at in positions(text, from) {
+        result.extend([&text[done..at], to]);
+        done = at + from.len();
+    }
+    result + &text[done..]
+}
+
+/// Shortens a name to PostgreSQL's 63 bytes. A hash keeps different names apart.
+pub(super) fn short_name(name: &str) -> String {
+    if name.len() <= 63 {
+        return name.to_owned();
+    }
+    let digest = base16ct::lower::encode_string(&Sha256::digest(name)[..4]);
+    format!("{}_{digest}", &name[..name.floor_char_boundary(54)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_and_parentheses_hide_separators() {
+        let line = r"`a b` enum('x, y','it''s','\') ') DEFAULT (f(1, 2))";
+        assert_eq!(words(line), ["`a b`", r"enum('x, y','it''s','\') ')", "DEFAULT", "(f(1, 2))"]);
+        let labels: Vec<_> = items(words(line)[1]).into_iter().filter_map(string_value).collect();
+        assert_eq!(labels, ["x, y", "it's", "') "]);
+        assert_eq!(string_value("'a' + 'b'"), None);
+    }
+
+    #[test]
+    fn a_name_is_not_found_inside_a_longer_one() {
+        assert_eq!(replace_name("s.t[], s.t2, as.t", "s.t", "x"), "x[], s.t2, as.t");
+    }
+}

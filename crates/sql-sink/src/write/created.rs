@@ -1,0 +1,162 @@
+//! Keeps the indexes, constraints and types that Highwater has created from stopping the sink.
+//! Uses `schema`. Nothing here has an effect under `schema.copy=none`.
+
+use highwater_connector::{ConnectorError, Retry};
+
+use super::Entry;
+use super::apply::Applier;
+use crate::error::{Result, code, retry};
+use crate::evolve::Mapping;
+use crate::record::{Action, Change};
+use crate::schema::{Obstacles, Occasion, define};
+use crate::settings::Level;
+use crate::sql::Table;
+use crate::types::Engine;
+
+impl Applier {
+    /// Applies the source's present definitions, if a check is due or `batch` has a schema change.
+    /// No transaction may be open.
+    pub(super) async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+        let is_migration = |entry: &Entry| {
+            !entry.is_evolved
+                && entry.change.as_ref().is_some_and(|change| change.action == Action::Alter)
+        };
+        let occasion =
+            if batch.iter().any(is_migration) { Occasion::Migration } else { Occasion::Periodic };
+        if self.follower.check(&mut self.target, &self.settings, occasion).await? {
+            self.forget_descriptions();
+        }
+        Ok(())
+    }
+
+    /// Returns true if something that Highwater has created may have rejected the entry. The writer
+    /// must then end with `error`, and [`Self::remove_obstacles`] removes the cause.
+    pub(super) async fn meets_obstacle(
+        &mut self,
+        entry: &Entry,
+        error: &ConnectorError,
+    ) -> Result<bool> {
+        let (Some(binding), Some(Change { shape, action, .. })) = (&entry.binding, &entry.change)
+        else {
+            return Ok(false);
+        };
+        let name = &binding.table.name;
+        let Some(mut obstacles) = Obstacles::read(&mut self.target, &self.settings, name).await?
+        else {
+            return Ok(false);
+        };
+        let names = shape.columns.iter().map(|column| column.name.as_str());
+        let cells: Vec<_> = names.zip(action.row().into_iter().flatten()).collect();
+        let statements = obstacles.of_row(&cells, &error.what).await?;
+        let lacks_partition = obstacles.is_partitioned() && error.what.contains("SQLSTATE 23514");
+        // The command line may have changed the table since the sink described it.
+        let is_outdated = self.target.described(name).await?.columns != binding.table.columns;
+        let is_met = is_outdated || lacks_partition || !statements.is_empty();
+        self.removals = if is_outdated {
+            Some(Vec::new())
+        } else {
+            Some(statements).filter(|all| !all.is_empty())
+        };
+        Ok(is_met)
+    }
+
+    /// Removes what made the writer fail with `error`, and returns the error for the task. That is
+    /// a retryable one if the target has changed.
+    pub(super) async fn remove_obstacles(&mut self, error: ConnectorError) -> ConnectorError {
+        if self.settings.schema_copy.level == Level::None
+            || ![code::RECORD, code::TABLE].contains(&error.code)
+        {
+            return error;
+        }
+        match self.loosen().await {
+            Ok(true) => retry(
+                code::INTERRUPTED,
+                "the target's schema has followed the source's, so the transaction starts again",
+            ),
+            Err(lost) if lost.retry == Retry::Backoff => lost,
+            _ => error,
+        }
+    }
+
+    /// Returns true if the failed transaction is worth another attempt.
+    async fn loosen(&mut self) -> Result<bool> {
+        self.target.execute("ROLLBACK").await?;
+        // The catalog is asked first, because it shows the exact change, such as a label's place.
+        if self.follower.check(&mut self.target, &self.settings, Occasion::Failure).await? {
+            return Ok(true);
+        }
+        let Some(statements) = self.removals.take() else { return Ok(false) };
+        for sql in statements {
+            tracing::warn!(
+                connector = self.settings.connector,
+                sql,
+                "removing a definition that rejects a row of the source"
+            );
+            define(&mut self.target, self.settings.engine(), &sql, None).await?;
+        }
+        Ok(true)
+    }
+
+    /// Runs statements as part of a schema change. Returns true if any has succeeded.
+    async fn remove(&mut self, statements: &[String]) -> Result<bool> {
+        let mut has_removed = false;
+        for sql in statements {
+            let outcome = match self.settings.engine() {
+                Engine::Postgres => self.alter(sql).await,
+                Engine::MySql => {
+                    let outcome = define(&mut self.target, Engine::MySql, sql, None).await;
+                    outcome.and(self.target.execute("BEGIN").await.map(drop))
+                }
+            };
+            match outcome {
+                Err(error) if error.retry == Retry::Backoff => return Err(error),
+                outcome => has_removed |= outcome.is_ok(),
+            }
+            self.follower.invalidate();
+        }
+        Ok(has_removed)
+    }
+
+    /// Removes something that Highwater has created and that may have prevented the statement
+    /// `sql`. Returns false if there is nothing left to remove.
+    pub(super) async fn clear_way(&mut self, table: &Table, sql: &str) -> Result<bool> {
+        let Some(mut obstacles) =
+            Obstacles::read(&mut self.target, &self.settings, &table.name).await?
+        else {
+            return Ok(false);
+        };
+        for statements in obstacles.of_statement(sql).await? {
+            if self.remove(&statements).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Lets a column take the values that the source has begun to deliver, if Highwater has made it
+    /// a generated one.
+    pub(super) async fn accept_values(&mut self, table: &Table, column: &str) -> Result<()> {
+        let obstacles = Obstacles::read(&mut self.target, &self.settings, &table.name).await?;
+        let statements =
+            obstacles.map(|obstacles| obstacles.of_delivery(column)).unwrap_or_default();
+        self.remove(&statements).await.map(drop)
+    }
+
+    /// Returns true if the sink may drop a table. In that case it first removes the views and
+    /// foreign keys that Highwater has created on top of the table.
+    pub(super) async fn prepare_drop(&mut self, mapping: &Mapping, table: &Table) -> Result<bool> {
+        let is_full = self.settings.schema_copy.level == Level::Full;
+        let Some(mut obstacles) =
+            Obstacles::read(&mut self.target, &self.settings, &table.name).await?
+        else {
+            return Ok(mapping.owns(table));
+        };
+        let mut copied = Table { is_linked: table.is_linked && !is_full, ..table.clone() };
+        copied.columns.retain(|column| !obstacles.is_generated(&column.name));
+        if !(Mapping { is_created: true, ..mapping.clone() }).owns(&copied) {
+            return Ok(false);
+        }
+        let statements = obstacles.of_removal().await?;
+        self.remove(&statements).await.map(|_| true)
+    }
+}
