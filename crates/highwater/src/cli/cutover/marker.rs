@@ -11,7 +11,7 @@ use crate::error::CliError;
 use crate::output::shell_word;
 
 /// The row's `target_table`. The sink does not read a row of this name.
-const ROW: &str = "'!cutover'";
+const ROW: &str = "'=cutover'";
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
