@@ -9,6 +9,7 @@ pub mod code {
     pub const CONNECTION: &str = "SQLSERVER_CONNECTION";
     pub const LOGIN: &str = "SQLSERVER_LOGIN";
     pub const PERMISSION: &str = "SQLSERVER_PERMISSION";
+    pub const OUTDATED: &str = "SQLSERVER_OUTDATED";
     pub const CDC_DISABLED: &str = "SQLSERVER_CDC_DISABLED";
     pub const CAPTURE_STOPPED: &str = "SQLSERVER_CAPTURE_STOPPED";
     pub const CLEANED: &str = "SQLSERVER_CHANGES_CLEANED";

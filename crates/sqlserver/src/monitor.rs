@@ -1,5 +1,7 @@
 //! The status of a running task, and the periodic check of the capture job.
 
+use std::sync::atomic::Ordering;
+
 use highwater_cdc::source::Status;
 use highwater_cdc::task::now_us;
 
@@ -10,6 +12,7 @@ use crate::preflight::{Session, stopped_job};
 use crate::source::SqlServer;
 
 const STOPPED_JOB: &str = "capture job";
+const WRAPPED_TIMES: &str = "wrapped times";
 
 impl SqlServer {
     /// Reads the server's clock, and warns while the capture job does not run.
@@ -22,6 +25,20 @@ impl SqlServer {
         self.context.warnings.replace(STOPPED_JOB, stall.as_ref().map(|_| warning));
         self.polling.stall = stall;
         Ok(())
+    }
+
+    /// Warns of each table for which a time was delivered as an overflowed number of nanoseconds.
+    pub(crate) fn report_wrapped_times(&mut self) {
+        for (name, table) in &self.tables {
+            if table.has_wrapped.swap(false, Ordering::Relaxed) {
+                let warning = format!(
+                    "times of {name} on 0001-01-01 or 9999-12-31 do not fit into nanoseconds, and \
+                     arrive as Debezium's overflowed numbers, in the years 1754 and 1816; for exact \
+                     values, set time.precision.mode=isostring"
+                );
+                self.context.warnings.raise(WRAPPED_TIMES, name, warning);
+            }
+        }
     }
 
     pub(crate) fn change_status(&self) -> Status {

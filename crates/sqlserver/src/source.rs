@@ -87,6 +87,7 @@ impl DatabaseSource for SqlServer {
     }
 
     fn status(&mut self) -> Status {
+        self.report_wrapped_times();
         self.change_status()
     }
 

@@ -1,8 +1,8 @@
 //! Distinguishes a stopped CDC capture job from an idle database. A stopped job causes no query
 //! error, so it must be detected explicitly.
 
-use super::Database;
 use super::history::{self, Clock};
+use super::{Database, Platform};
 use crate::client::{Connection, Fields, sql};
 use crate::error::Result;
 use crate::settings::Settings;
@@ -51,7 +51,7 @@ pub(crate) async fn read(
         return Ok(JobState { stall: None, is_visible });
     }
     let commit = history::newest(connection).await?.map(|commit| age(commit.time));
-    let agent = match database.is_replica {
+    let agent = match database.is_replica || database.platform == Platform::AzureDatabase {
         true => None,
         false => connection.if_allowed(sql::AGENT).await?.and_then(|row| row.number(0)),
     };
@@ -73,8 +73,16 @@ pub(crate) async fn read(
         (Some(None), Some(_)) => {
             Some("it has not scanned the log since the server started".to_owned())
         }
-        (_, commit) => commit
-            .map(|age| age / 1_000_000)
+        // SQL Server Agent is off by default on Linux and in Microsoft's container image.
+        (_, None) => {
+            let enabled = connection.one(sql::FIRST_ENABLED).await?.time(0).map(age);
+            let limit =
+                if scan.is_some() { limit } else { limit.max(IDLE_ROW_SECONDS * 1_000_000) };
+            enabled.filter(|age| *age > limit).map(|age| {
+                format!("it has captured nothing since CDC was enabled {} s ago", age / 1_000_000)
+            })
+        }
+        (_, Some(age)) => Some(age / 1_000_000)
             .filter(|seconds| *seconds > IDLE_ROW_SECONDS)
             .map(|seconds| format!("its newest row in cdc.lsn_time_mapping is {seconds} s old")),
     };

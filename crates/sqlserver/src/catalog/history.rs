@@ -1,5 +1,7 @@
 //! Reads `cdc.lsn_time_mapping`, the list of captured commits, and compares an offset with it.
 
+use std::sync::LazyLock;
+
 use jiff::Timestamp;
 use jiff::tz::{self, AmbiguousOffset, TimeZone};
 
@@ -14,6 +16,13 @@ use crate::settings::Settings;
 /// 1/300 s.
 pub(crate) const TIME_ROUNDING: i64 = 4_000;
 
+/// All time zones of the system's time zone database.
+static ALL_ZONES: LazyLock<Vec<TimeZone>> = LazyLock::new(|| {
+    let is_copy = |name: &str| name.starts_with("posix/") || name.starts_with("right/");
+    let names = tz::db().available().filter(|name| !is_copy(name.as_str()));
+    names.filter_map(|name| TimeZone::get(name.as_str()).ok()).collect()
+});
+
 /// The server's clock. Commit times are stored without a zone.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
@@ -21,7 +30,9 @@ pub(crate) struct Clock {
     pub(crate) now: i64,
     /// The server's UTC offset at that time.
     offset: tz::Offset,
+    /// The configured time zone, or else the fixed offset.
     zone: TimeZone,
+    is_zone_configured: bool,
 }
 
 impl Clock {
@@ -29,14 +40,19 @@ impl Clock {
         let read = connection.one(sql::CLOCK).await?.0.first().and_then(offset_clock);
         let (now, seconds) = read.ok_or_else(|| transient("the server returned no time"))?;
         let offset = tz::Offset::from_seconds(seconds).unwrap_or(tz::Offset::UTC);
-        Ok(Self { now, offset, zone: settings.zone.clone().unwrap_or(TimeZone::fixed(offset)) })
+        let zone = settings.zone.clone().unwrap_or(TimeZone::fixed(offset));
+        Ok(Self { now, offset, zone, is_zone_configured: settings.zone.is_some() })
     }
 
-    /// Returns true if this local time occurs twice because the clock was set back. That is known
-    /// only if the server's zone is configured.
+    /// Returns true if this local time may have occurred twice because the clock was set back.
+    ///
+    /// Without a configured zone, the server may be in any zone that has its present UTC offset.
     pub(crate) fn is_repeated(&self, local: i64) -> bool {
-        Timestamp::from_microsecond(local).is_ok_and(|time| {
-            let meanings = self.zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));
+        let Ok(time) = Timestamp::from_microsecond(local) else { return false };
+        let zones =
+            if self.is_zone_configured { std::slice::from_ref(&self.zone) } else { &ALL_ZONES[..] };
+        zones.iter().any(|zone| {
+            let meanings = zone.to_ambiguous_timestamp(tz::Offset::UTC.to_datetime(time));
             matches!(meanings.offset(), AmbiguousOffset::Fold { after, .. } if after == self.offset)
         })
     }
@@ -121,11 +137,21 @@ mod tests {
     #[test]
     fn a_time_is_repeated_only_after_the_clock_was_set_back_over_it() {
         let zone = TimeZone::posix("EST5EDT,M3.2.0,M11.1.0").unwrap();
-        let clock = |hours| Clock { now: 0, offset: tz::offset(hours), zone: zone.clone() };
+        let clock = |hours| Clock {
+            now: 0,
+            offset: tz::offset(hours),
+            zone: zone.clone(),
+            is_zone_configured: true,
+        };
         let local =
             |time| format!("2026-11-01T{time}Z").parse::<Timestamp>().unwrap().as_microsecond();
         assert!(clock(-5).is_repeated(local("01:30:00")));
         assert!(!clock(-4).is_repeated(local("01:30:00")));
         assert!(!clock(-5).is_repeated(local("02:00:01")));
+        let unknown =
+            |hours| Clock { zone: TimeZone::UTC, is_zone_configured: false, ..clock(hours) };
+        assert!(unknown(-5).is_repeated(local("01:30:00")));
+        assert!(!unknown(-5).is_repeated(local("02:00:01")));
+        assert!(!unknown(9).is_repeated(local("01:30:00")));
     }
 }

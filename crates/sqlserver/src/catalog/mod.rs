@@ -3,6 +3,7 @@
 pub(crate) mod capture_job;
 pub(crate) mod history;
 pub(crate) mod instances;
+mod platform;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::schema::{
     Column, Instance, Layout, Object, SqlType, TableName, UncapturedColumn, UserTable,
 };
 use crate::settings::Settings;
+pub(crate) use platform::Platform;
 
 /// The settings of the connection's database.
 #[derive(Clone, Debug)]
@@ -29,6 +31,9 @@ pub(crate) struct Database {
     pub(crate) is_replica: bool,
     /// The login's user in this database.
     pub(crate) user: String,
+    /// The default collation.
+    pub(crate) collation: Option<String>,
+    pub(crate) platform: Platform,
 }
 
 impl Database {
@@ -40,13 +45,35 @@ impl Database {
             allows_snapshots: row.flag(2),
             is_replica: row.text(3).as_deref() == Some("READ_ONLY"),
             user: row.text(4).unwrap_or_default(),
+            collation: row.text(5),
+            platform: Platform::read(connection).await?,
         })
+    }
+
+    /// Returns `statements` as a script that an administrator runs in this database.
+    pub(crate) fn script(&self, statements: impl IntoIterator<Item = String>) -> Vec<String> {
+        self.platform.script(&self.name, statements)
+    }
+
+    /// Returns the error for a change table that lacks a column of the change query.
+    ///
+    /// Such a table comes from a server without KB 3030352, which can order changes wrongly.
+    pub(crate) fn outdated(&self, failure: &Failure) -> ConnectorError {
+        let what = format!(
+            "a change table of database {} cannot be read ({}); it probably lacks __$command_id, \
+             without which the order of changes is unknown",
+            self.name, failure.message
+        );
+        let error = unprepared(code::OUTDATED, what, self.script([remedy::UPGRADE.to_owned()]));
+        let remedy =
+            format!("install the latest cumulative update of SQL Server, and {}", error.remedy);
+        ConnectorError { remedy, ..error }
     }
 
     /// Returns the error for missing permissions, such as `SELECT ON SCHEMA::cdc`.
     pub(crate) fn denied(&self, what: &str, statements: Vec<String>) -> ConnectorError {
         let what = format!("user {} of database {} {what}", self.user, self.name);
-        unprepared(code::PERMISSION, what, remedy::within(&self.name, statements))
+        unprepared(code::PERMISSION, what, self.script(statements))
     }
 
     pub(crate) fn grant_select(&self, object: &str) -> String {

@@ -83,6 +83,7 @@ impl SqlServer {
         }
         self.barrier.passed = Some(time);
         self.follow_catalog().await?;
+        self.check_switches().await?;
         Ok(true)
     }
 

@@ -85,6 +85,7 @@ impl SqlServer {
             self.polling.next_check = now + CHECK_INTERVAL.min(self.settings.stall_timeout / 2);
             self.check_capture_job().await?;
             self.check_history().await?;
+            self.check_switches().await?;
         }
         if self.polling.next_poll <= now || self.polling.has_backlog {
             self.polling.next_poll = now + self.settings.poll_interval;
@@ -173,7 +174,11 @@ impl SqlServer {
         if failure.is_missing() && self.follow_catalog().await? {
             return Ok(false);
         }
-        Err(self.session.database.cdc_failure(failure))
+        let database = &self.session.database;
+        Err(match failure.is_missing_column() {
+            true => database.outdated(&failure),
+            false => database.cdc_failure(failure),
+        })
     }
 
     /// Returns the tables that have unread changes.

@@ -7,15 +7,16 @@ use futures_util::stream::BoxStream;
 use highwater_cdc::source::patch_command;
 use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
-use socket2::{SockRef, TcpKeepalive};
 use tiberius::error::Error;
 use tiberius::{Client, ColumnData, EncryptionLevel, ToSql};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
+use super::address::Address;
 use super::prelogin;
 use super::sql::{self, Query, remedy};
+use crate::catalog::Platform;
 use crate::error::{Result, code, transient};
 use crate::offset::Lsn;
 use crate::schema::{Values, clock_micros, size};
@@ -23,6 +24,9 @@ use crate::settings::Login;
 
 /// The TDS packet size in bytes. This is the default of Microsoft's JDBC driver.
 const PACKET_BYTES: u32 = 8_000;
+
+/// The maximum number of redirects that one login follows.
+const MAX_REDIRECTS: usize = 5;
 
 /// The warning shown when, with `encrypt=false`, the login was sent unencrypted because the server
 /// does not support TLS.
@@ -45,6 +49,10 @@ impl Failure {
     /// Returns true if a table or a column does not exist.
     pub(crate) const fn is_missing(&self) -> bool {
         matches!(self.number, Some(207 | 208))
+    }
+
+    pub(crate) const fn is_missing_column(&self) -> bool {
+        matches!(self.number, Some(207))
     }
 
     /// Returns true if the statement was a deadlock victim, or waited too long for a lock.
@@ -239,42 +247,50 @@ impl Connection {
     }
 }
 
-async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
-    let socket = TcpStream::connect((host, port)).await?;
-    socket.set_nodelay(true)?;
-    let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
-    SockRef::from(&socket).set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)))?;
-    Ok(socket)
-}
-
 async fn log_in(login: &Login) -> Result<Connection, Error> {
-    match log_in_at(login, &login.host, login.port).await {
-        // Azure SQL Database and the listeners of availability groups redirect the login.
-        Err(Error::Routing { host, port }) => {
-            log_in_at(login, host.split('\\').next().unwrap_or(&host), port).await
+    let mut address = Address { server: login.host.clone(), port: login.port };
+    for redirects in 0..=MAX_REDIRECTS {
+        let name = address.certificate_name(login.certificate_name.as_deref());
+        let mut result = log_in_at(login, &address, &name).await;
+        // A verified server has named this host, so a certificate for the host itself is enough.
+        if redirects > 0
+            && name != address.host()
+            && result.as_ref().is_err_and(is_certificate_failure)
+        {
+            result = log_in_at(login, &address, address.host()).await;
         }
-        result => result,
+        match result {
+            // Azure SQL Database and the listeners of availability groups redirect the login.
+            Err(Error::Routing { host, port }) => address = Address { server: host, port },
+            result => return result,
+        }
     }
+    Err(Error::Protocol(format!("the login was redirected more than {MAX_REDIRECTS} times").into()))
 }
 
-async fn log_in_at(login: &Login, host: &str, port: u16) -> Result<Connection, Error> {
+async fn log_in_at(
+    login: &Login,
+    address: &Address,
+    certificate_name: &str,
+) -> Result<Connection, Error> {
     let attempt = async |socket: TcpStream, encryption| {
         let mut config = login.driver.clone();
-        config.host(host);
-        config.port(port);
+        config.host(&address.server);
+        config.port(address.port);
+        config.hostname_in_certificate(certificate_name);
         config.encryption(encryption);
         config.packet_size(PACKET_BYTES);
         let client = Client::connect(config, socket.compat_write()).await?;
         let is_downgraded = encryption != login.encryption;
         Ok(Connection { client, timeout: login.query_timeout, is_downgraded })
     };
-    let result = attempt(connect(host, port).await?, login.encryption).await;
+    let result = attempt(address.connect().await?, login.encryption).await;
     let may_lack_tls = login.encryption == EncryptionLevel::Off
         && matches!(result, Err(Error::Tls(_) | Error::Io { .. }));
     // A failed handshake alone is no reason to send the password in clear.
-    if may_lack_tls && prelogin::lacks_tls(connect(host, port).await?).await.unwrap_or(false) {
+    if may_lack_tls && prelogin::lacks_tls(address.connect().await?).await.unwrap_or(false) {
         tracing::warn!("{NO_TLS}");
-        return attempt(connect(host, port).await?, EncryptionLevel::NotSupported).await;
+        return attempt(address.connect().await?, EncryptionLevel::NotSupported).await;
     }
     result
 }
@@ -305,7 +321,7 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
             remedy: format!(
                 "check the database's name; or, if the login has no user in it, run this as a \
                  database administrator: {}",
-                remedy::within(database, [remedy::create_user(user)]).join("; ")
+                Platform::of_host(host).script(database, [remedy::create_user(user)]).join("; ")
             ),
             ..transient(&what)
         },
@@ -314,13 +330,14 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
              connect without it: {}",
             patch_command("driver.encrypt=disable")
         )),
-        Error::Tls(_) | Error::Io { .. } if text.to_lowercase().contains("certificate") => {
-            stop(format!(
-                "set driver.trustStore to the PEM file of the server's CA (in a URL, add trustStore=FILE, or \
+        Error::Tls(_) if text.contains("invalid dns name") => stop(
+            "set driver.hostNameInCertificate to a DNS name of the server's certificate".to_owned(),
+        ),
+        error if is_certificate_failure(&error) => stop(format!(
+            "set driver.trustStore to the PEM file of the server's CA (in a URL, add trustStore=FILE, or \
                  trustServerCertificate=true to skip the check); or, to skip the check: {}",
-                patch_command("driver.trustServerCertificate=true")
-            ))
-        }
+            patch_command("driver.trustServerCertificate=true")
+        )),
         // Windows closes the connection instead of sending an alert, as a server that restarts does.
         Error::Tls(_) | Error::Io { .. } if is_handshake_failure(&text) => ConnectorError {
             remedy: format!(
@@ -335,6 +352,11 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
         },
         _ => transient(what),
     }
+}
+
+fn is_certificate_failure(error: &Error) -> bool {
+    matches!(error, Error::Tls(_) | Error::Io { .. })
+        && error.to_string().to_lowercase().contains("certificate")
 }
 
 fn is_handshake_failure(text: &str) -> bool {

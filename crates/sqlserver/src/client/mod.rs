@@ -1,5 +1,6 @@
 //! The connection to SQL Server, and all T-SQL.
 
+mod address;
 mod connection;
 mod prelogin;
 pub(crate) mod sql;

@@ -33,11 +33,30 @@ pub(crate) const LOCK_TIMEOUT: &str = "SET LOCK_TIMEOUT 10000";
 /// Selects snapshot isolation, like Debezium's `snapshot.isolation.mode=snapshot`.
 pub(crate) const SNAPSHOT_ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL SNAPSHOT";
 
-/// Queries the database's name, CDC and snapshot isolation states, updateability and current user.
-/// Based on Estuary's `open`.
+/// Queries the database's name, CDC and snapshot isolation states, updateability, current user and
+/// collation. Based on Estuary's `open`.
 pub(crate) const DATABASE: &str = "SELECT name, is_cdc_enabled, snapshot_isolation_state, \
-    CAST(DATABASEPROPERTYEX(name, 'Updateability') AS nvarchar(128)), USER_NAME() \
+    CAST(DATABASEPROPERTYEX(name, 'Updateability') AS nvarchar(128)), USER_NAME(), collation_name \
     FROM sys.databases WHERE name = DB_NAME()";
+
+/// Queries the engine edition, and the ids of the databases that only Amazon RDS and Cloud SQL have.
+pub(crate) const PLATFORM: &str = "SELECT CAST(SERVERPROPERTY('EngineEdition') AS int), \
+    DB_ID('rdsadmin'), DB_ID('gcloud_cloudsqladmin')";
+
+/// Queries the creation time of the oldest capture instance.
+pub(crate) const FIRST_ENABLED: &str = "SELECT MIN(create_date) FROM cdc.change_tables";
+
+/// Queries the time of each table's last `ALTER TABLE … SWITCH … TO`. The character classes make the
+/// pattern independent of the collation.
+pub(crate) const SWITCHES: &str = "SELECT source_object_id, MAX(ddl_time) FROM cdc.ddl_history \
+    WHERE ddl_command LIKE N'%[^A-Za-z0-9_][Ss][Ww][Ii][Tt][Cc][Hh][ \t\r\n]%[Tt][Oo]%' \
+    GROUP BY source_object_id";
+
+/// Queries, for each captured table, a checksum of its partitions and the number of those that have
+/// rows. See Microsoft's page on `sys.partitions`.
+pub(crate) const PARTITIONS: &str = "SELECT object_id, SUM(hobt_id % 1000000007), \
+    SUM(CASE WHEN [rows] > 0 THEN 1 ELSE 0 END) FROM sys.partitions WHERE index_id IN (0, 1) \
+    AND object_id IN (SELECT source_object_id FROM cdc.change_tables) GROUP BY object_id";
 
 /// Queries the server's time and UTC offset. Based on Debezium's `getCurrentTimestamp`.
 pub(crate) const CLOCK: &str = "SELECT SYSDATETIMEOFFSET()";
@@ -270,39 +289,47 @@ pub(crate) enum After {
     Row(RowKey),
 }
 
-/// Returns a query for the next rows of a change table. Based on Debezium's
-/// `buildGetAllChangesForTableQuery` in direct mode.
+/// Returns a query for the next rows of a change table.
 ///
-/// Debezium's query sorts by command id but omits it from the `WHERE` clause, and so repeats rows
-/// (debezium/debezium#7728).
+/// The rows after a key are a union of index ranges. For the same condition written with `OR`, the
+/// server usually scans the change table from its start (debezium/dbz#2692).
 pub(crate) fn changes(
     (instance, list): (&str, &str),
     (after, upper): (After, Lsn),
     rows: usize,
 ) -> Query {
-    let (condition, parameters) = match after {
-        After::Transaction(lsn) => (
-            "[__$start_lsn] > @P1 AND [__$start_lsn] <= @P2".to_owned(),
-            vec![binary(lsn), binary(upper)],
-        ),
+    const ORDER: &str =
+        "ORDER BY [__$start_lsn] ASC, [__$command_id] ASC, [__$seqval] ASC, [__$operation] ASC";
+    const LATER_COMMITS: &str = "[__$start_lsn] > @P1 AND [__$start_lsn] <= @P2";
+    let table = change_table(instance);
+    let (source, parameters) = match after {
+        After::Transaction(lsn) => {
+            (format!("{table} WHERE {LATER_COMMITS}"), vec![binary(lsn), binary(upper)])
+        }
         After::Row(RowKey { lsn, command, seqval, operation, .. }) => {
             let (later, same) = command.map_or(("IS NOT NULL", "IS NULL"), |_| ("> @P3", "= @P3"));
-            let condition = format!(
-                "(([__$start_lsn] = @P1 AND [__$command_id] {same} AND [__$seqval] = @P4 \
-                 AND [__$operation] > @P5) \
-                 OR ([__$start_lsn] = @P1 AND [__$command_id] {same} AND [__$seqval] > @P4) \
-                 OR ([__$start_lsn] = @P1 AND [__$command_id] {later}) OR ([__$start_lsn] > @P1)) \
-                 AND [__$start_lsn] <= @P2"
-            );
+            let commit = "[__$start_lsn] = @P1 AND [__$start_lsn] <= @P2 AND [__$command_id]";
+            let ranges = [
+                format!("{commit} {same} AND [__$seqval] = @P4 AND [__$operation] > @P5"),
+                format!("{commit} {same} AND [__$seqval] > @P4"),
+                format!("{commit} {later}"),
+                LATER_COMMITS.to_owned(),
+            ];
+            let ranges = ranges.map(|range| {
+                let first_rows =
+                    format!("SELECT TOP ({rows}) * FROM {table} WHERE {range} {ORDER}");
+                format!("SELECT * FROM ({first_rows}) AS part")
+            });
             let [command, operation] = [command, Some(operation)].map(ColumnData::I32);
-            (condition, vec![binary(lsn), binary(upper), command, binary(seqval), operation])
+            (
+                format!("({}) AS page", ranges.join(" UNION ALL ")),
+                vec![binary(lsn), binary(upper), command, binary(seqval), operation],
+            )
         }
     };
     let text = format!(
         "SELECT TOP ({rows}) [__$start_lsn], [__$command_id], [__$seqval], [__$operation], \
-         [__$update_mask], {list} FROM {} WHERE {condition} ORDER BY [__$start_lsn] ASC, \
-         [__$command_id] ASC, [__$seqval] ASC, [__$operation] ASC",
-        change_table(instance)
+         [__$update_mask], {list} FROM {source} {ORDER}"
     );
     Query { text, parameters }
 }
@@ -316,17 +343,23 @@ pub(crate) fn chunk(
     rows: Option<usize>,
 ) -> Query {
     let (mut equal, mut later, mut parameters) = (String::new(), Vec::new(), Vec::new());
+    let mut seek = None;
     for (SortColumn { name: column, sql_type, is_descending, .. }, text) in
         order.iter().zip(frontier)
     {
         let (value, parameter) = key_value(sql_type, parameters.len() + 1, text);
         let follows = if *is_descending { '<' } else { '>' };
+        // Without a bound outside the OR, the server may scan the index from its start.
+        if later.is_empty() && order.len() > 1 {
+            seek = Some(format!("{} {follows}= {value}", quoted(column)));
+        }
         later.push(format!("({equal}{} {follows} {value})", quoted(column)));
         equal += &format!("{} = {value} AND ", quoted(column));
         parameters.push(parameter);
     }
     let later = Some(later.join(" OR ")).filter(|condition| !condition.is_empty());
-    let conditions: Vec<_> = later.as_deref().into_iter().chain(condition).collect();
+    let conditions: Vec<_> =
+        [seek.as_deref(), later.as_deref(), condition].into_iter().flatten().collect();
     let top = rows.map(|rows| format!("TOP ({rows}) ")).unwrap_or_default();
     let mut text = format!("SELECT {top}{list} FROM {}", table(name));
     if !conditions.is_empty() {
@@ -344,6 +377,19 @@ pub(crate) fn chunk(
 /// `nvarchar`, the value could compare in another order than `ORDER BY` sorts (Estuary, commit
 /// 8a23eb0b5).
 fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnData<'static>) {
+    // The optimizer estimates a range better from a parameter that has the column's type.
+    let typed = match sql_type.name.as_str() {
+        "tinyint" => text.parse().ok().map(|value| ColumnData::U8(Some(value))),
+        "smallint" => text.parse().ok().map(|value| ColumnData::I16(Some(value))),
+        "int" => text.parse().ok().map(|value| ColumnData::I32(Some(value))),
+        "bigint" => text.parse().ok().map(|value| ColumnData::I64(Some(value))),
+        "uniqueidentifier" => text.parse().ok().map(|value| ColumnData::Guid(Some(value))),
+        "nchar" | "nvarchar" => Some(string(text)),
+        _ => None,
+    };
+    if let Some(parameter) = typed {
+        return (format!("@P{number}"), parameter);
+    }
     let suffix = match (sql_type.name.as_str(), &sql_type.collation) {
         // The style makes the text independent of the login's language.
         ("datetime" | "smalldatetime", _) => ", 121".to_owned(),
@@ -371,15 +417,23 @@ pub(crate) mod remedy {
 
     pub(crate) const ENABLE_DATABASE: &str = "EXEC sys.sp_cdc_enable_db";
     pub(crate) const START_JOB: &str = "EXEC sys.sp_cdc_start_job @job_type = N'capture'";
+    pub(crate) const SCAN: &str = "EXEC sys.sp_cdc_scan";
+    pub(crate) const UPGRADE: &str = "EXEC sys.sp_cdc_vupgrade";
     pub(crate) const LIFT_TEXT_LIMIT: [&str; 2] =
         ["EXEC sp_configure 'max text repl size', -1", "RECONFIGURE"];
 
-    /// Puts the statement that selects the database before `statements`.
-    pub(crate) fn within(
-        database: &str,
-        statements: impl IntoIterator<Item = String>,
-    ) -> Vec<String> {
-        [format!("USE {}", quoted(database))].into_iter().chain(statements).collect()
+    pub(crate) fn select_database(database: &str) -> String {
+        format!("USE {}", quoted(database))
+    }
+
+    /// Returns a comment that names the database in which the following statements must run.
+    pub(crate) fn connection_comment(database: &str) -> String {
+        format!("/* while connected to database {} */ ", quoted(database).replace('*', "_"))
+    }
+
+    /// Returns the call of a cloud service's own procedure that enables CDC in a database.
+    pub(crate) fn enable_through(procedure: &str, database: &str) -> String {
+        format!("EXEC msdb.dbo.{procedure} {}", literal(database))
     }
 
     fn call(procedure: &str, TableName { schema, table }: &TableName) -> String {

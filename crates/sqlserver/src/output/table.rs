@@ -1,10 +1,10 @@
 //! One schema version of a captured table, with the configured column exclusions and masks applied.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use highwater_cdc::columns::{ColumnName, ColumnRules, SourceTable};
-use highwater_cdc::encode::json_type;
+use highwater_cdc::encode::{TimeMode, json_type};
 use highwater_cdc::schema::{
     ColumnSchema, Key, ObservedColumns, Resolved, SchemaHistory, TableSchema,
 };
@@ -32,7 +32,10 @@ pub(crate) struct Table {
     pub(crate) is_signal_table: bool,
     /// Whether the version still has columns that were dropped, because unread rows may have them.
     pub(crate) has_dropped_columns: bool,
-    has_modes: bool,
+    /// The value of `time.precision.mode`, or `None` without Debezium's formats.
+    time_mode: Option<TimeMode>,
+    /// Whether a time was delivered as an overflowed number since the status last reported that.
+    pub(crate) has_wrapped: AtomicBool,
     /// The estimated size of a row in bytes, from the last page that was read.
     row_bytes: AtomicUsize,
 }
@@ -134,7 +137,8 @@ impl Table {
                 .columns
                 .iter()
                 .any(|column| column.source.is_none() && is_present(column)),
-            has_modes: settings.source.modes.is_some(),
+            time_mode: settings.source.modes.as_ref().map(|modes| modes.time),
+            has_wrapped: false.into(),
             row_bytes: if has_large { 64 << 10 } else { 2 << 10 }.into(),
         };
         Ok(Version { table, resolved, revealed: followed.revealed, warnings: followed.warnings })
@@ -150,7 +154,7 @@ impl Table {
         position: impl FnMut(bool) -> Arc<dyn Position>,
     ) -> Result<()> {
         // Rows from before a column became NOT NULL may have NULL in it, and so may deleted rows.
-        let has_nulls = self.has_modes
+        let has_nulls = self.time_mode.is_some()
             && match op {
                 Op::Create(row) | Op::Read(row) | Op::Delete(row) => row.has_stray_null(),
                 Op::Update { before, after, .. } => {
@@ -164,7 +168,15 @@ impl Table {
 
     pub(crate) fn image<'a>(&'a self, values: &'a [ColumnData<'static>]) -> Image<'a> {
         let (layout, columns) = (&*self.layout, self.schema.columns());
-        Image { layout, columns, has_modes: self.has_modes, values, row: None, other: &[] }
+        Image {
+            layout,
+            columns,
+            time_mode: self.time_mode,
+            has_wrapped: &self.has_wrapped,
+            values,
+            row: None,
+            other: &[],
+        }
     }
 
     pub(crate) fn change_image<'a>(

@@ -43,7 +43,7 @@ fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
 
 /// Builds a warning whose remedy is to run `statements` in the database.
 fn advice(what: String, reason: &str, database: &Database, statements: Vec<String>) -> Finding {
-    let sql = remedy::within(&database.name, statements);
+    let sql = database.script(statements);
     let remedy = format!("run this as a database administrator: {}", sql.join("; "));
     let sql = Some((sql.join(";\n") + ";").into());
     Finding { sql, ..Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy) }
@@ -53,8 +53,8 @@ fn advice(what: String, reason: &str, database: &Database, statements: Vec<Strin
 pub(crate) fn stopped_job(database: &Database, why: &str) -> Finding {
     let what = format!("the capture job of database {} is not running: {why}", database.name);
     let reason = "no change arrives, and the transaction log cannot be truncated; nothing is lost";
-    let job = advice(what, reason, database, vec![remedy::START_JOB.to_owned()]);
-    let remedy = format!("start SQL Server Agent if it is stopped, and {}", job.remedy);
+    let job = advice(what, reason, database, vec![database.platform.start_job().to_owned()]);
+    let remedy = format!("{} {}", database.platform.before_job_start(), job.remedy);
     Finding { severity: Severity::Error, code: code::CAPTURE_STOPPED.into(), remedy, ..job }
 }
 
@@ -115,12 +115,15 @@ pub(crate) async fn examine(
     let limit = connection.if_allowed(sql::TEXT_LIMIT).await?.and_then(|row| row.number(0));
     let limit = limit.filter(|bytes| (0..i64::from(i32::MAX)).contains(bytes));
     if let Some((limit, table)) = limit.zip(tables::with_large_columns(catalog, database)) {
-        findings.push(advice(
-            format!("max text repl size is {limit} bytes, and {table} has a large column"),
-            "the application's statements fail if they write a longer value to a captured column",
-            database,
-            remedy::LIFT_TEXT_LIMIT.map(str::to_owned).into(),
-        ));
+        let what = format!("max text repl size is {limit} bytes, and {table} has a large column");
+        let reason =
+            "the application's statements fail if they write a longer value to a captured column";
+        findings.push(match database.platform.text_limit_step() {
+            Some(step) => Finding::new(Severity::Warning, code::ADVICE, what, reason, step),
+            None => {
+                advice(what, reason, database, remedy::LIFT_TEXT_LIMIT.map(str::to_owned).into())
+            }
+        });
     }
     Ok(findings)
 }

@@ -23,11 +23,11 @@ impl Session {
         let database = Database::read(&mut connection).await?;
         if !database.has_cdc {
             let all = user_tables(&mut connection).await?;
-            let mut sql = vec![remedy::ENABLE_DATABASE.to_owned()];
+            let mut sql = vec![database.platform.enable_database(&database.name)];
             sql.extend(tables::untracked(settings, &all).into_iter().map(remedy::enable_table));
             sql.extend((database.user != "dbo").then(|| database.grant_select("SCHEMA::cdc")));
             let what = format!("change data capture is not enabled in database {}", database.name);
-            return Err(unprepared(code::CDC_DISABLED, what, remedy::within(&database.name, sql)));
+            return Err(unprepared(code::CDC_DISABLED, what, database.script(sql)));
         }
         let (clock, mut catalog) =
             (Clock::read(&mut connection, settings).await?, Catalog::default());

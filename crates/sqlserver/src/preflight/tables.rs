@@ -9,11 +9,11 @@ use super::{advice, row_security};
 use crate::catalog::instances::{Known, choose};
 use crate::catalog::{Catalog, Database};
 use crate::client::Connection;
-use crate::client::sql::{self, remedy};
+use crate::client::sql::{self, After, remedy};
 use crate::error::{Result, code, unprepared};
 use crate::offset::Lsn;
 use crate::output::delivered_columns;
-use crate::schema::{Instance, TableName, UserTable};
+use crate::schema::{Column, Instance, Layout, TableName, UserTable};
 use crate::settings::{DIALECT, Settings};
 
 /// Returns the selected tables that have no capture instance.
@@ -51,7 +51,7 @@ pub(crate) fn missing(
     let (unknown, untracked) = (unmatched(&names(false)), untracked(settings, all));
     if unknown.is_empty() && !untracked.is_empty() {
         let what = format!("change data capture is not enabled for {}", listed(&untracked));
-        let sql = remedy::within(name, untracked.into_iter().map(remedy::enable_table));
+        let sql = database.script(untracked.into_iter().map(remedy::enable_table));
         return Some(unprepared(code::CDC_DISABLED, what, sql));
     }
     let named: Option<Vec<_>> = unknown.iter().map(|pattern| literal_name(pattern)).collect();
@@ -62,7 +62,7 @@ pub(crate) fn missing(
         Some(_) => ("the table lists".to_owned(), vec!["SCHEMA::dbo".to_owned()]),
         None => (unknown.join(", "), vec!["SCHEMA::dbo".to_owned()]),
     };
-    let grants = remedy::within(name, objects.iter().map(|object| database.grant_select(object)));
+    let grants = database.script(objects.iter().map(|object| database.grant_select(object)));
     Some(ConnectorError {
         remedy: format!(
             "correct table.include.list, whose patterns match schema.table; or, if the tables \
@@ -94,6 +94,16 @@ pub(super) async fn unreadable(
     for instance in catalog.tables().flat_map(|(_, instances)| instances) {
         let Some(name) = &instance.table else { continue };
         let layout = catalog.layout(instance, database);
+        if layout.is_ok() && settings.source.snapshot.streams() {
+            let range = (After::Transaction(Lsn::ZERO), Lsn::ZERO);
+            match connection.all(sql::changes((&instance.name, "NULL"), range, 0)).await {
+                Err(failure) if failure.is_missing_column() => {
+                    errors.push(database.outdated(&failure));
+                }
+                Err(failure) => errors.push(database.cdc_failure(failure)),
+                Ok(_) => {}
+            }
+        }
         let rules = &settings.source.options.columns;
         match layout
             .and_then(|layout| delivered_columns(settings, rules, name, layout).map(|_| layout))
@@ -135,6 +145,37 @@ fn work_tables(catalog: &Catalog) -> Option<Finding> {
     let remedy = "to capture it, add its full name to table.include.list";
     let what = work_table_notice(&catalog.work_tables)?;
     Some(Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy))
+}
+
+/// Returns a warning if delivered non-Unicode columns have another collation than the database.
+///
+/// See Microsoft's page "Known issues, limitations, and errors with CDC".
+fn foreign_collations(
+    settings: &Settings,
+    database: &Database,
+    table: &TableName,
+    layout: &Layout,
+) -> Option<Finding> {
+    let default = database.collation.as_ref()?;
+    let differing = |column: &Column| {
+        let (name, sql_type) = column.source.as_ref()?;
+        let collation = sql_type.collation.as_ref().filter(|own| *own != default)?;
+        let is_narrow = matches!(sql_type.name.as_str(), "char" | "varchar" | "text");
+        (is_narrow && settings.delivers(&table.plain(), name))
+            .then(|| format!("{name} ({collation})"))
+    };
+    let columns: Vec<_> = layout.columns.iter().filter_map(differing).collect();
+    let what = format!(
+        "changes of {table} may have wrong non-ASCII characters, because these columns do not have \
+         the database's collation {default}: {}",
+        columns.join(", ")
+    );
+    let reason = "SQL Server can lose such characters when it fills the change table; snapshots \
+                  read them correctly";
+    let remedy = "change the columns to nchar or nvarchar with ALTER TABLE, or list them in \
+                  column.exclude.list";
+    (!columns.is_empty())
+        .then(|| Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy))
 }
 
 /// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
@@ -211,6 +252,7 @@ pub(crate) fn warnings(
                 ..advice(what, reason, database, vec![sql])
             });
         }
+        findings.extend(foreign_collations(settings, database, name, layout));
         if layout.key.is_empty() {
             findings.push(warning(
                 format!("{table} has no primary key or unique index among its captured columns"),

@@ -1,11 +1,14 @@
 //! Row images. A NULL in a change table does not always mean that the column was NULL.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use highwater_cdc::encode::TimeMode;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_cdc::source::{RowFault, SourceRow, SourceSettings, patch_command};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
 use tiberius::ColumnData;
 
-use super::value::{Style, is_null, size, text};
+use super::value::{Style, is_null, size, text, wrapped_limit};
 use super::{ChangeRow, Column, Layout};
 use crate::offset::operation::{AFTER, BEFORE, DELETE};
 
@@ -27,7 +30,10 @@ impl From<ValueError> for RowError {
 pub(crate) struct Image<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) columns: &'a [ColumnSchema],
-    pub(crate) has_modes: bool,
+    /// The value of `time.precision.mode`, or `None` without Debezium's formats.
+    pub(crate) time_mode: Option<TimeMode>,
+    /// A flag that is set when a time is delivered as an overflowed number of nanoseconds.
+    pub(crate) has_wrapped: &'a AtomicBool,
     pub(crate) values: &'a [ColumnData<'static>],
     /// The change row that has the values. `None` in a snapshot.
     pub(crate) row: Option<&'a ChangeRow>,
@@ -44,7 +50,21 @@ impl<'a> Image<'a> {
             .iter()
             .enumerate()
             .filter(|(_, column)| !column.is_optional && !column.is_excluded);
-        required.any(|(index, _)| matches!(self.value(index), Err(Cell::Null)))
+        required.any(|(index, _)| match self.value(index) {
+            Err(Cell::Null) => true,
+            Err(Cell::Absent) => {
+                self.layout.columns.get(index).is_some_and(|own| !own.sql_type.is_legacy_large())
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns true if a timestamp with this many fractional digits is delivered as nanoseconds.
+    const fn is_in_nanos(&self, precision: usize) -> bool {
+        matches!(
+            (self.time_mode, precision),
+            (Some(TimeMode::Nanos), _) | (Some(TimeMode::Adaptive | TimeMode::AdaptiveMicros), 7..)
+        )
     }
 
     /// Returns the value of column `index`. For a NULL, returns `Err` with the cell to deliver
@@ -72,6 +92,8 @@ impl<'a> Image<'a> {
                 present(self.other).ok_or(neither)
             }
             BEFORE | DELETE if column.sql_type.is_legacy_large() => Err(Cell::Absent),
+            // Servers lose the value of some `bit` columns in deleted rows (estuary/connectors#2796).
+            DELETE if !column.is_nullable && !self.layout.key.contains(&index) => Err(Cell::Absent),
             _ => Err(Cell::Null),
         }
     }
@@ -93,15 +115,33 @@ impl Row for Image<'_> {
             (value, _) => return Ok(value.err().unwrap_or(Cell::Absent)),
         };
         let style = match (&column.logical_type, value) {
-            (LogicalType::Binary, ColumnData::Binary(Some(bytes))) if self.has_modes => {
+            (LogicalType::Binary, ColumnData::Binary(Some(bytes))) if self.time_mode.is_some() => {
                 return Ok(Cell::Bytes(bytes));
+            }
+            // Debezium's consumers have received the overflowed number for every row of a temporal table.
+            (LogicalType::Timestamp { precision }, _) if self.is_in_nanos(*precision) => {
+                let Some(at) = wrapped_limit(value) else {
+                    return text_cell(value, Style::Sql, column, scratch);
+                };
+                self.has_wrapped.store(true, Ordering::Relaxed);
+                scratch.text = format!("{} {:.9}", at.date(), at.time());
+                return Ok(Cell::Text(&scratch.text));
             }
             (LogicalType::TimeText(_), _) => Style::Iso,
             _ => Style::Sql,
         };
-        let invalid = || RowError(format!("column {:?} has an invalid value", column.name));
-        text(value, style, &mut scratch.text).map(Cell::Text).ok_or_else(invalid)
+        text_cell(value, style, column, scratch)
     }
+}
+
+fn text_cell<'s>(
+    value: &'s ColumnData<'static>,
+    style: Style,
+    column: &ColumnSchema,
+    scratch: &'s mut Scratch,
+) -> Result<Cell<'s>, RowError> {
+    let invalid = || RowError(format!("column {:?} has an invalid value", column.name));
+    text(value, style, &mut scratch.text).map(Cell::Text).ok_or_else(invalid)
 }
 
 impl SourceRow for Image<'_> {

@@ -133,6 +133,17 @@ fn civil(value: &ColumnData<'_>) -> Option<(DateTime, u8, Option<i64>)> {
     ))
 }
 
+/// Returns, for a time on 0001-01-01 or 9999-12-31, the time that has the same nanoseconds since 1970
+/// after an overflow of 64 bits. Returns `None` for any other value.
+///
+/// Temporal tables use these two days for the open ends of a period.
+pub(super) fn wrapped_limit(value: &ColumnData<'_>) -> Option<DateTime> {
+    let (at, ..) = civil(value)?;
+    let nanos = at.duration_since(YEAR_1970).as_nanos() as i64;
+    let is_limit = [date(1, 1, 1), date(9999, 12, 31)].contains(&at.date());
+    is_limit.then(|| YEAR_1970.saturating_add(SignedDuration::from_nanos(nanos)))
+}
+
 /// Returns a time on the server's clock, in microseconds since 1970 on that clock.
 pub(crate) fn clock_micros(value: &ColumnData<'_>) -> Option<i64> {
     i64::try_from(civil(value)?.0.duration_since(YEAR_1970).as_micros()).ok()

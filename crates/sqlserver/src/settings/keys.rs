@@ -61,6 +61,27 @@ const IGNORED: &[Ignored] = &[
         &["driver.applicationName", "database.applicationName"],
         "Ignored: the application name is Highwater.",
     ),
+    (
+        &["driver.multiSubnetFailover", "database.multiSubnetFailover"],
+        "Ignored: all addresses of the host are always tried in parallel.",
+    ),
+    (TUNING, "Ignored: these keys tune Microsoft's JDBC driver. A login may take 30 s."),
+];
+
+/// The keys that affect only the timeouts, retries and buffers of Microsoft's JDBC driver.
+pub(super) const TUNING: &[&str] = &[
+    "driver.loginTimeout",
+    "database.loginTimeout",
+    "driver.sendStringParametersAsUnicode",
+    "database.sendStringParametersAsUnicode",
+    "driver.socketTimeout",
+    "driver.queryTimeout",
+    "driver.cancelQueryTimeout",
+    "driver.connectRetryCount",
+    "driver.connectRetryInterval",
+    "driver.responseBuffering",
+    "driver.selectMethod",
+    "driver.packetSize",
 ];
 
 /// The SQL Server configuration keys that are accepted only with certain values, and the keys that
@@ -78,7 +99,8 @@ pub(crate) fn definition() -> ConfigDef {
 fn login_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
     use KeyType::{Boolean, Choice, Int, List, Password, Path, String};
-    const ENCRYPT: &[&str] = &["", "true", "strict", "false", "disable"];
+    const ENCRYPT: &[&str] =
+        &["", "true", "strict", "false", "disable", "mandatory", "yes", "optional", "no"];
     const INTENTS: &[&str] = &["", "ReadWrite", "ReadOnly"];
     keys! {
         /// Host name or address of the server.
@@ -92,13 +114,14 @@ fn login_keys() -> Vec<ConfigKey> {
         /// Databases to capture, separated by commas. Several require topic.routing=table.
         "database.names": List, None, High;
         /// true: TLS is required. strict: TDS 8.0, which starts with TLS. false: only the login is encrypted,
-        /// if the server can, and without verifying it. disable: no TLS. Empty: true.
+        /// if the server can, and without verifying it. disable: no TLS. Empty, mandatory and yes: true. optional and no: false.
         "driver.encrypt": Choice(ENCRYPT), Some(""), Medium;
         /// Whether the server's certificate is accepted without verification.
         "driver.trustServerCertificate": Boolean, Some("false"), Medium;
         /// PEM file of CA certificates to trust.
         "driver.trustStore": Path, Some(""), Medium;
-        /// The name that the certificate must have. Empty: database.hostname.
+        /// The name that the certificate must have, or a wildcard such as *.database.windows.net.
+        /// Empty: database.hostname.
         "driver.hostNameInCertificate": String, Some(""), Low;
         /// ReadOnly: an availability group's listener redirects the connection to a readable secondary.
         "driver.applicationIntent": Choice(INTENTS), Some(""), Low;
@@ -108,6 +131,8 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.trustServerCertificate": Boolean, Some("false"), Low;
         /// Older name of driver.trustStore.
         "database.ssl.truststore": Path, Some(""), Low;
+        /// Older name of driver.hostNameInCertificate.
+        "database.hostNameInCertificate": String, Some(""), Low;
         /// Older name of driver.applicationIntent.
         "database.applicationIntent": Choice(INTENTS), Some(""), Low;
         /// Maximum time that the server may be silent during a query before the task retries, in

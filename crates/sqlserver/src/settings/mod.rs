@@ -42,6 +42,8 @@ pub(crate) struct Login {
     pub(crate) database: String,
     pub(crate) user: String,
     pub(crate) encryption: EncryptionLevel,
+    /// The name that the server's certificate must have instead of the host's. It can be a wildcard.
+    pub(crate) certificate_name: Option<String>,
     /// The credentials and the TLS settings.
     pub(crate) driver: tiberius::Config,
     pub(crate) connect_timeout: Duration,
@@ -294,7 +296,7 @@ fn login(config: &Config) -> Login {
     };
     let encryption = match given("encrypt") {
         Some("strict") => EncryptionLevel::Strict,
-        Some("false") => EncryptionLevel::Off,
+        Some("false" | "no" | "optional") => EncryptionLevel::Off,
         Some("disable") => EncryptionLevel::NotSupported,
         _ => EncryptionLevel::Required,
     };
@@ -315,9 +317,6 @@ fn login(config: &Config) -> Login {
     } else if let Some(path) = store {
         driver.trust_cert_ca(path);
     }
-    if let Some(name) = config.given("driver.hostNameInCertificate") {
-        driver.hostname_in_certificate(name);
-    }
     let timeout =
         Some(config.millis("database.query.timeout.ms")).filter(|timeout| !timeout.is_zero());
     Login {
@@ -326,6 +325,7 @@ fn login(config: &Config) -> Login {
         database: database(config).to_owned(),
         user: user.to_owned(),
         encryption,
+        certificate_name: given("hostNameInCertificate").map(str::to_owned),
         driver,
         connect_timeout: Duration::from_secs(30),
         query_timeout: timeout.unwrap_or(Duration::from_secs(86_400)),

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 
+use super::keys::TUNING;
+
 const DATABASES: &str = "database.names";
 const PASSWORD_VARIABLE: &str = "SQLCMDPASSWORD";
 
@@ -126,8 +128,9 @@ fn connection(
             (_, Some(name)) => set(&format!("driver.{name}"), value),
             (name @ ("user" | "password"), _) => set(&format!("database.{name}"), value),
             ("database" | "databasename", _) => set(DATABASES, value),
-            // Azure's portal puts these into its URLs. The connector has fixed values.
-            ("logintimeout" | "applicationname", _) => {}
+            // The connector has fixed values for these.
+            ("multisubnetfailover" | "applicationname", _) => {}
+            (name, _) if is_tuning(name) => {}
             _ => return Err(format!("it has {}; use {}", url.unknown(name), DRIVER.join(", "))),
         }
     }
@@ -137,6 +140,10 @@ fn connection(
         Some((_, part)) => Err(format!("it has no {part}")),
         None => Ok(keys),
     }
+}
+
+fn is_tuning(parameter: &str) -> bool {
+    TUNING.iter().any(|key| key.eq_ignore_ascii_case(&format!("driver.{parameter}")))
 }
 
 /// Returns the regular expression that matches only this table. `*` stands for any text.

@@ -61,6 +61,7 @@ impl SqlServer {
         }
         // Release 0.2.0 stored only in the offset that a job has begun, and a repair depends on that.
         source.copy_progress_to_job();
+        source.recover_notices();
         source.adopt_tables(true).await?;
         source.recover_drops().await?;
         source.context.save_state();

@@ -4,6 +4,7 @@ mod departures;
 mod drift;
 mod notices;
 pub(crate) mod state;
+mod switches;
 
 use std::sync::Arc;
 
@@ -204,6 +205,7 @@ impl SqlServer {
         let findings = tables::warnings(&self.settings, database, catalog, &all, first);
         let warnings = findings.into_iter().filter(|finding| finding.severity != Severity::Note);
         self.context.warnings.replace(CATALOG, warnings.map(|finding| finding.what));
+        self.check_switches().await?;
         Ok(true)
     }
 
@@ -261,10 +263,12 @@ impl SqlServer {
         if same.is_none() && *continuity != Continuity::New {
             tracing::info!("{name} is now read from capture instance {}", instance.name);
         }
-        let keyless_read = stored.and_then(|table| table.keyless_read);
-        self.context
-            .state
-            .set_table(name, Some(TableState { capture, keyless_read, unwritten_gap }));
+        let mut state = match stored {
+            Some(stored) => TableState { capture, unwritten_gap, ..stored },
+            None => TableState::new(capture, unwritten_gap),
+        };
+        state.partitions.take_if(|_| *continuity == Continuity::Replaced);
+        self.context.state.set_table(name, Some(state));
         if warnings.is_empty() {
             self.context.warnings.clear(HIDDEN_COLUMNS, name);
         } else {

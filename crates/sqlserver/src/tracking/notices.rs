@@ -4,7 +4,8 @@
 //! Once the new table description is stored, a restart can no longer detect the schema change. Any
 //! snapshot job that the change requires is therefore stored first, then the `ddl` record is
 //! written, and then the description. A gap record cannot be derived again, so its text is stored
-//! with the table until it is written.
+//! with the table until it is written. So is the schema change of a `ddl` record that must wait for
+//! the end of a source transaction, because the description cannot wait.
 
 use std::sync::Arc;
 
@@ -101,15 +102,21 @@ impl SqlServer {
                 self.respond_to_drift(&notice.name, reason);
             }
         }
+        let is_delayed = self.context.offset.is_inside_transaction();
+        if is_delayed && !self.settings.source.is_per_table {
+            notices.iter().for_each(|notice| self.set_unwritten(notice, true));
+        }
         if !notices.is_empty() && self.context.has_changes() {
             self.context.checkpoint().await?;
         }
-        let is_delayed = self.context.offset.is_inside_transaction();
         for mut notice in notices {
             if is_delayed {
                 notice.position = None;
             } else if !self.settings.source.is_per_table {
                 self.write_records(&mut notice)?;
+            }
+            if !is_delayed {
+                self.set_unwritten(&notice, false);
             }
             if !is_delayed && notice.gap.is_some() {
                 self.context.state.change_table(&notice.name, |table| table.unwritten_gap = None);
@@ -126,6 +133,52 @@ impl SqlServer {
             self.notices.waiting.extend(is_delayed.then_some(notice));
         }
         Ok(())
+    }
+
+    /// Adds a notice's schema change to the stored state of its table, or removes it from there.
+    fn set_unwritten(&mut self, notice: &Notice, is_unwritten: bool) {
+        let Some(change) = &notice.change else { return };
+        // The table may have been renamed since. A dropped table has no state.
+        let mut tables = self.context.state.tables().iter();
+        let holder = tables.find(|(_, table)| table.unwritten_changes.contains(change));
+        match holder.map(|(name, _)| name.clone()) {
+            None if is_unwritten => self.context.state.change_table(&notice.name, |table| {
+                table.unwritten_changes.push(change.clone());
+            }),
+            Some(name) if !is_unwritten => self.context.state.change_table(&name, |table| {
+                table.unwritten_changes.retain(|other| other != change);
+            }),
+            _ => {}
+        }
+    }
+
+    /// Queues the `ddl` records that the previous run had delayed and may not have written.
+    pub(crate) fn recover_notices(&mut self) {
+        let tables = self.context.state.tables().iter();
+        let delayed = tables.filter(|(_, table)| !table.unwritten_changes.is_empty());
+        let delayed = delayed.map(|(name, table)| (name.clone(), table.unwritten_changes.clone()));
+        for (name, mut changes) in delayed.collect::<Vec<_>>() {
+            // A change whose description was not stored is found again by this start.
+            changes.retain(|change| {
+                let newest = self.context.output.history.newest(&change.table);
+                newest.is_some_and(|newest| newest.version >= change.version)
+            });
+            self.context
+                .state
+                .change_table(&name, |table| table.unwritten_changes.clone_from(&changes));
+            for change in changes {
+                let position = Some(self.notice_position(None));
+                self.notices.waiting.push(Notice {
+                    name: name.clone(),
+                    version: change.version,
+                    position,
+                    description: None,
+                    change: Some(change),
+                    gap: None,
+                    added_columns: Vec::new(),
+                });
+            }
+        }
     }
 
     /// Returns false if these columns are certainly NULL in every row of the table.

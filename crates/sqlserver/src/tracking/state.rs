@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use highwater_cdc::schema::SchemaChange;
 use highwater_cdc::source::{
     self, Ending, EntryId, Header, Job, Jobs, Outcome, State, StateEntry, TableJobs,
 };
@@ -10,6 +11,7 @@ use highwater_cdc::task::journal;
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 
+use super::switches::Partitions;
 use crate::catalog::instances::Capture;
 use crate::schema::TableName;
 use crate::settings::hash;
@@ -77,6 +79,22 @@ pub struct TableState {
     pub(crate) keyless_read: Option<KeylessRead>,
     /// The text of a gap record that may not be in the trail yet.
     pub(crate) unwritten_gap: Option<String>,
+    /// The schema changes whose `ddl` records wait for the end of a source transaction.
+    pub(crate) unwritten_changes: Vec<SchemaChange>,
+    /// The table's partitions at the last check for `ALTER TABLE … SWITCH`.
+    pub(crate) partitions: Option<Partitions>,
+}
+
+impl TableState {
+    pub(super) const fn new(capture: Capture, unwritten_gap: Option<String>) -> Self {
+        Self {
+            capture,
+            keyless_read: None,
+            unwritten_gap,
+            unwritten_changes: Vec::new(),
+            partitions: None,
+        }
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -100,6 +118,10 @@ pub struct StoredTable {
     last: Option<StoredOutcome>,
     #[serde(skip_serializing_if = "Option::is_none")]
     unwritten_gap: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unwritten_changes: Vec<SchemaChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions: Option<Partitions>,
 }
 
 /// An update to one entry of the state topic. A `None` value removes the entry.
@@ -123,14 +145,22 @@ impl journal::Entry for Entry {
 
 impl StateEntry<SqlServer> for Entry {
     fn restore(self, state: &mut State<SqlServer>, all_jobs: &mut Jobs<TableName, Cursor>) {
-        let (name, StoredTable { capture, jobs, last, unwritten_gap }) = match self {
+        let (name, stored) = match self {
             Self::Header(header) => return *state.header_mut() = header,
             Self::Table(name, table) => (name, *table.unwrap_or_default()),
         };
+        let StoredTable { capture, jobs, last, unwritten_gap, unwritten_changes, partitions } =
+            stored;
         let keyless_read = last
             .as_ref()
             .and_then(|last| Some(KeylessRead { until: last.read_until?, job: last.job.clone() }));
-        let table = capture.map(|capture| TableState { capture, keyless_read, unwritten_gap });
+        let table = capture.map(|capture| TableState {
+            capture,
+            keyless_read,
+            unwritten_gap,
+            unwritten_changes,
+            partitions,
+        });
         state.set_table(&name, table);
         let last = last.map(|StoredOutcome { state, rows, job, stale, .. }| Outcome {
             state,
@@ -154,9 +184,16 @@ impl StateEntry<SqlServer> for Entry {
                 Job { request, reason, ..read.map(|read| read.job.clone()).unwrap_or_default() };
             StoredOutcome { state, rows, job, read_until: read.map(|read| read.until), stale }
         });
-        let unwritten_gap = table.and_then(|table| table.unwritten_gap.clone());
-        let stored =
-            StoredTable { capture: table.map(|table| table.capture), jobs, last, unwritten_gap };
+        let stored = StoredTable {
+            capture: table.map(|table| table.capture),
+            jobs,
+            last,
+            unwritten_gap: table.and_then(|table| table.unwritten_gap.clone()),
+            unwritten_changes: table
+                .map(|table| table.unwritten_changes.clone())
+                .unwrap_or_default(),
+            partitions: table.and_then(|table| table.partitions),
+        };
         Self::Table(name, (table.is_some() || snapshots.is_some()).then(|| Box::new(stored)))
     }
 

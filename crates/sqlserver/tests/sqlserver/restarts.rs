@@ -162,3 +162,20 @@ async fn a_reused_column_name_causes_a_second_read_unless_consumers_follow_ids()
         assert_eq!(events.iter().any(|event| event == "r a"), is_read, "{events:?}");
     }
 }
+
+#[tokio::test]
+async fn a_ddl_record_that_waits_for_the_end_of_a_transaction_survives_a_kill() {
+    let mut pipeline = Pipeline::new(&["a", "b"]).await;
+    pipeline.run(&[]).await;
+    pipeline
+        .database
+        .run("BEGIN TRAN; INSERT INTO b VALUES (2, 1); DELETE b WHERE id = 1; COMMIT")
+        .await;
+    pipeline.run_until(&[], Some("d b")).await;
+    pipeline.database.run("ALTER TABLE a ALTER COLUMN n decimal(9, 2)").await;
+    // The start after the capture job's scan describes the table in the middle of the transaction.
+    pipeline.database.run("EXEC sys.sp_cdc_scan").await;
+    pipeline.run_until(&[], Some("ddl a")).await;
+    assert_eq!(pipeline.run(&[]).await, ["ddl a"]);
+    assert!(pipeline.run(&[]).await.is_empty());
+}

@@ -57,13 +57,13 @@ def shared_server():
     return server
 
 
-def certificate():
-    """Returns the paths of a new authority's certificate, and of a certificate for localhost and its key."""
+def certificate(name="localhost"):
+    """Returns the paths of a new authority's certificate, and of a certificate for a DNS name and its key."""
     folder = new_folder()
     create = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     authority = ["-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.pem"]
     leaf = ["-subj", "/CN=localhost", "-keyout", "key.pem", "-out", "cert.pem", "-CA", "ca.pem", "-CAkey", "ca.key"]
-    leaf += ["-addext", "subjectAltName=DNS:localhost", "-addext", "basicConstraints=CA:FALSE"]
+    leaf += ["-addext", f"subjectAltName=DNS:{name}", "-addext", "basicConstraints=CA:FALSE"]
     for options in (authority, leaf):
         subprocess.run([*create, *options], cwd=folder, check=True, capture_output=True)
     return [str(folder / name) for name in ("ca.pem", "cert.pem", "key.pem")]

@@ -144,11 +144,12 @@ def index_columns(context: Context, database: Database) -> Iterator[Row]:
                 yield table.id, number, it.id, ordinal, int(number == 1 and it.is_descending)
 
 
-@view("sys.partitions", "object_id int, index_id int, rows bigint")
+@view("sys.partitions", "object_id int, index_id int, rows bigint, hobt_id bigint")
 def partitions(context: Context, database: Database) -> Iterator[Row]:
     for table in visible(context, database):
         count = sum(row is not None for _, row, _ in table.versions.values())
-        yield from ((table.id, it, count) for it in {int(bool(table.key)), *(index[0] for index in indexes_of(table))})
+        numbers = {int(bool(table.key)), *(index[0] for index in indexes_of(table))}
+        yield from ((table.id, number, count, table.hobt_id + number) for number in numbers)
 
 
 def policies(context: Context, database: Database) -> list[tuple[int, str, int]]:
@@ -229,6 +230,11 @@ def ddl_history(_context: Context, database: Database) -> Iterable[Row]:
 @view("sim.statements", "id int, database_name, text nvarchar(max), scanned int, error int")
 def statements(context: Context, _database: Database) -> Iterable[Row]:
     return context.server.statements
+
+
+@view("sim.login_names", "id int, server_name")
+def login_names(context: Context, _database: Database) -> Iterable[Row]:
+    return enumerate(context.server.login_names)
 
 
 @view("sim.hooks", "database_name, pattern nvarchar(4000)")

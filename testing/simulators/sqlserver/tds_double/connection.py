@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from .context import Result
 from .errors import SqlError, unsupported
-from .server import Server
+from .server import ADMIN, Server
 from .session import Argument, Notice, Outcome, Session
 from .sqltypes import collation_named
 from .statement_parser import parse_path
@@ -125,6 +125,9 @@ class Connection:
 
         login, database = (field(at).decode("utf-16-le") for at in (40, 68))
         password = bytes((byte ^ 0xA5) >> 4 | ((byte ^ 0xA5) & 15) << 4 for byte in field(44)).decode("utf-16-le")
+        self.server.login_names.append(name := field(52).decode("utf-16-le"))
+        if login != ADMIN and (node := self.server.switches.redirect) and name != node:
+            self.redirect(node)
         self.session = session = Session(self.server, login.lower(), database.lower() or "master")
         with self.server.lock:
             if self.server.logins.get(session.login) != password:
@@ -146,6 +149,12 @@ class Connection:
             done(),
         ])  # fmt: skip
         self.transport.packet_size = size
+
+    def redirect(self, node: str) -> None:
+        """Sends the client to another server name on the same port, as Azure's gateway does, and ends the login."""
+        route = b"\0" + number(self.transport.socket.getsockname()[1], 2) + text(node, 2)
+        self.transport.write([token(0xE3, b"\x14" + number(len(route), 2) + route + bytes(2)), done()])
+        raise ConnectionError("the login was redirected")
 
     def notice(self, notice: Notice) -> bytes:
         if notice.kind == "use":

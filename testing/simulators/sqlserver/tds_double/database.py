@@ -56,6 +56,23 @@ class Scan:
     empty_scans: int = 0
 
 
+@dataclass(frozen=True)
+class Habits:
+    """The switches that change the rows which the capture job writes."""
+
+    ids_per_table: bool
+    damages_text: bool
+    loses_deleted_bits: bool
+
+    def stored(self, kind: Type, operation: int, value: object) -> object:
+        """Returns the value that a change row gets for a column's value."""
+        if self.loses_deleted_bits and kind.name == "bit" and operation == 1:
+            return None
+        if self.damages_text and kind.name in ("char", "varchar", "text") and isinstance(value, str):
+            return value.encode("cp1252", "replace").decode("cp1252")
+        return value
+
+
 def update_mask(is_changed: list[bool]) -> bytes:
     """Returns the mask, in which the first column is the lowest bit of the last byte."""
     return sum(bit << index for index, bit in enumerate(is_changed)).to_bytes((len(is_changed) + 7) // 8, "big")
@@ -146,16 +163,14 @@ class Database:
         self.scans.clear()
 
     def enable_table(self, source: Table, name: str, captured: list[Column], role: str | None, now: int) -> None:
-        """Creates a capture instance. Its low bound is NULL until the database's first scan."""
+        """Creates a capture instance. Its low bound is set at once, above the newest mapped LSN."""
         columns = [Column(it.name, Type("binary", 8) if it.type.name == "timestamp" else it.type) for it in captured]
         columns = [*parse_columns(METADATA), *columns, *parse_columns("__$command_id int")]
         table = self.create_table("cdc", f"{name}_CT", columns, CHANGE_KEY, now)
         table.columns[-1].is_nullable = True
         lsn = self.next_lsn()
         column_ids = [column.id for column in captured]
-        self.instances[name.lower()] = Instance(name, source, table, column_ids, role, now, lsn, None)
-        if self.mapping and self.mapping.keys:
-            self.instances[name.lower()].start_lsn = lsn
+        self.instances[name.lower()] = Instance(name, source, table, column_ids, role, now, lsn, lsn)
         if role:
             self.roles.setdefault(role.lower(), set())
         self.log.append(Commit(self.next_lsn(is_commit=True), now, now, []))
@@ -164,7 +179,7 @@ class Database:
         del self.instances[instance.name.lower()], self.tables["cdc", instance.table.name.lower()]
         self.ddl_history = [row for row in self.ddl_history if row[1] != instance.table.id]
 
-    def scan(self, now: int, delay: float, filler_interval: float, ids_per_table: bool) -> None:
+    def scan(self, now: int, delay: float, filler_interval: float, habits: Habits) -> None:
         """Copies the commits that are older than `delay` seconds, in one transaction."""
         if not (mapping := self.mapping) or not self.instances:
             return
@@ -175,15 +190,13 @@ class Database:
         if not due and not self.log and moment - self.last_mapped >= filler_interval:
             fillers.append(Commit(self.next_lsn(is_commit=True), now, now, []))
         for commit in due + fillers:
-            self.copy(commit, transaction, ids_per_table)
+            self.copy(commit, transaction, habits)
             if commit.ddl:
                 self.apply_ddl(commit.lsn, commit.ended, *commit.ddl)
             identifier = b"\0" * 4 + commit.lsn[2:8] if commit.changes or commit.ddl else b"\0"
             row = commit.lsn, commit.began, commit.ended, identifier
             mapping.write(transaction, mapping.key_function()(row), row)
             commit.changes, self.last_mapped = [], moment
-        for instance in self.instances.values() if due else ():
-            instance.start_lsn = instance.start_lsn or instance.enabled_lsn
         for instance in self.instances.values():
             instance.has_drop_pending = instance.source not in self.tables.values()
         self.commit(transaction, now)
@@ -200,13 +213,13 @@ class Database:
             number = self.scans[-1].id + 1 if self.scans else 1
             self.scans.append(Scan(number, started, now, due, int(not due)))
 
-    def copy(self, commit: Commit, transaction: Transaction, ids_per_table: bool) -> None:
+    def copy(self, commit: Commit, transaction: Transaction, habits: Habits) -> None:
         """Writes a transaction's change rows."""
         counts: Counter[int] = Counter()
         # For each list of a table's columns: the instances, their key function and the position of each column.
         plans = {}
         for change in commit.changes:
-            counts[counter := change.table.id if ids_per_table else 0] += 1
+            counts[counter := change.table.id if habits.ids_per_table else 0] += 1
             if id(change.columns) not in plans:
                 found = {it.id: index for index, it in enumerate(change.columns) if not it.computed}
                 plans[id(change.columns)] = [
@@ -216,7 +229,11 @@ class Database:
                 ]
             for table, key_of, positions in plans[id(change.columns)]:
                 for operation, mask, values in change_rows(change, positions):
-                    row = (commit.lsn, None, change.seqval, operation, mask, *values, counts[counter])
+                    stored = values
+                    if habits.damages_text or habits.loses_deleted_bits:
+                        cells = zip(table.columns[5:], values, strict=False)
+                        stored = [habits.stored(column.type, operation, value) for column, value in cells]
+                    row = (commit.lsn, None, change.seqval, operation, mask, *stored, counts[counter])
                     table.write(transaction, key_of(row), row)
 
     def apply_ddl(self, lsn: bytes, moment: int, source: Table, columns: list[Column], statement: str) -> None:

@@ -60,6 +60,13 @@ def define(context: Context, node: Node, text: str) -> None:
         case "create_index", name, path, columns:
             table = context.table(path)[1]
             table.unique[name], table.modified = columns, server.now()
+        case "switch", path, target_path:
+            source, target = context.table(path)[1], context.table(target_path)[1]
+            if any(row for _, row, _ in target.versions.values()):
+                raise SqlError(4905, f"ALTER TABLE SWITCH statement failed. The target '{target.name}' must be empty.")
+            source.hobt_id, target.hobt_id = target.hobt_id, source.hobt_id
+            target.keys, target.versions, source.keys, source.versions = source.keys, source.versions, [], {}
+            alter(context, "switch", database, source, [], text)
         case action, path, *arguments:
             alter(context, action, *context.table(path), arguments, text)
 
@@ -97,6 +104,8 @@ def alter(
                     4711, f"Cannot truncate table '{table.name}' because it is enabled for Change Data Capture."
                 )
             table.keys, table.versions = [], {}
+        case "rebuild", _:
+            table.hobt_id += 1 << 16
         case "add_column", [Column() as column]:
             table.last_column_id += 1
             value = None if column.is_nullable else initial(context, table, column)()

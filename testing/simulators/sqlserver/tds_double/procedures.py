@@ -37,7 +37,8 @@ def procedure(function: Callable[..., Result | None]) -> Callable[..., Result | 
 
 def call(context: Context, path: tuple[str, ...], arguments: list[tuple[str, Any]]) -> Result | None:
     """Runs a procedure. An argument without a name is positional."""
-    database, schema, name = context.locate(path)
+    # The double has no database msdb, in which the procedures of cloud services are.
+    database, schema, name = context.locate(path[1:] if path[0] == "msdb" else path)
     if not (function := PROCEDURES.get(name if schema in ("sys", "dbo") else f"{schema}.{name}")):
         raise SqlError(2812, f"Could not find stored procedure '{'.'.join(path)}'.")
     if schema == "sim":
@@ -78,7 +79,24 @@ def source_table(database: Database, schema: str, name: str) -> Table:
 @procedure
 def sp_cdc_enable_db(context: Context, database: Database) -> None:
     require_admin(context)
+    if {"rdsadmin", "gcloud_cloudsqladmin"} & context.server.databases.keys():
+        raise SqlError(22902, "Caller is not authorized to initiate the requested action. Sysadmin is required.")
     database.enable(context.server.now())
+
+
+@procedure
+def rds_cdc_enable_db(context: Context, _database: Database, db_name: str) -> None:
+    require_admin(context)
+    context.server.database(db_name).enable(context.server.now())
+
+
+PROCEDURES["gcloudsql_cdc_enable_db"] = rds_cdc_enable_db
+
+
+@procedure
+def sp_cdc_vupgrade(context: Context, _database: Database) -> None:
+    require_admin(context)
+    context.server.switches.command_id_column = 1
 
 
 @procedure
@@ -125,7 +143,7 @@ def sp_cdc_disable_table(
 @procedure
 def sp_cdc_start_job(context: Context, database: Database, job_type: str = "capture") -> None:
     require_cdc(context, database)
-    if not context.server.switches.agent:
+    if not context.server.switches.agent or context.server.switches.engine_edition == 5:
         raise SqlError(22022, "SQLServerAgent is not currently running so it cannot be notified of this action.")
     database.is_job_running |= job_type == "capture"
 

@@ -80,6 +80,8 @@ def open_source(table: From, scope: Scope) -> Source:
         return unkeyed(table.alias, columns, cache(lambda: list(view(context, database))))
     _, stored = context.table(table.source[1])
     context.require_select(database, stored.schema, stored.name, stored.id)
+    if stored.name.endswith("_CT") and not context.server.switches.command_id_column:
+        raise SqlError(207, "Invalid column name '__$command_id'.")
     if "tablock" in table.hints or "tablockx" in table.hints:
         context.lock(stored, is_whole=True)
     visible = context.view(database, stored, table.hints)
@@ -200,7 +202,7 @@ class Query:
         """Returns the bounds on a table's key in disjunctive normal form."""
         found: list[list[Bound]] = [[]]
         match node:
-            case "or", *parts:
+            case "or", *parts if self.scope.context.server.switches.seeks_in_or:
                 return [alternative for part in parts for alternative in self.alternatives(level, part)]
             case "and", *parts:
                 for part in parts:

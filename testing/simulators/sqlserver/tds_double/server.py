@@ -10,7 +10,7 @@ from typing import IO, Any
 from zoneinfo import ZoneInfo
 
 from .convert import converter
-from .database import Database
+from .database import Database, Habits
 from .errors import SqlError
 from .sqltypes import DATETIME, DATETIME2, DAY, MINUTE, SECOND
 from .storage import Row, Transaction
@@ -37,6 +37,11 @@ class Switches:
     begin_at_commit: int = 0
     keep_log: int = 0
     engine_edition: int = 3
+    seeks_in_or: int = 1
+    damages_text: int = 0
+    loses_deleted_bits: int = 0
+    command_id_column: int = 1
+    redirect: str = ""
 
 
 @dataclass
@@ -62,6 +67,8 @@ class Server:
         self.backups: dict[str, Database] = {}
         self.logins = {ADMIN: ADMIN_PASSWORD}
         self.grants: set[tuple[str, str]] = set()
+        # The server name of each LOGIN7 packet.
+        self.login_names: list[str] = []
         self.text_repl_size = 65_536
         self.hooks: list[Hook] = []
         self.statements: list[Row] = []
@@ -87,7 +94,9 @@ class Server:
         raise SqlError(911, f"Database '{name}' does not exist. Make sure that the name is entered correctly.")
 
     def scan(self, database: Database, delay: float = 0.0) -> None:
-        database.scan(self.now(), delay, self.switches.filler_interval, bool(self.switches.command_ids_per_table))
+        switches = self.switches
+        habits = Habits(*map(bool, (switches.command_ids_per_table, switches.damages_text, switches.loses_deleted_bits)))
+        database.scan(self.now(), delay, switches.filler_interval, habits)
 
     def run_capture_jobs(self) -> None:
         for database in self.databases.values():

@@ -151,6 +151,8 @@ class Session(Context):
             case "set", name, value:
                 self.settings[name] = value
             case "use", name:
+                if self.server.switches.engine_edition == 5 and name.lower() != self.database_name:
+                    raise SqlError(40508, "USE statement is not supported to switch between databases.")
                 self.database_name = self.open(name).name.lower()
                 self.outcomes.append(Notice("use"))
             case "waitfor", delay:

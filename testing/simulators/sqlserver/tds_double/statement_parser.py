@@ -15,6 +15,8 @@ LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable
 PERMISSIONS = ("select", "view database state", "view database performance state", "view server state",
                "view server performance state", "view definition", "connect", "unmask")  # fmt: skip
 
+PERIOD_END = "'9999-12-31 23:59:59.9999999'"
+
 
 class StatementParser(QueryParser):
     """Adds statements to the parser of queries."""
@@ -132,7 +134,9 @@ class StatementParser(QueryParser):
             case "create", "table":
                 return self.create_table()
             case "alter", "table":
-                path, action = self.path(), self.expect("add", "drop column", "alter column")
+                path, action = self.path(), self.expect("add", "drop column", "alter column", "switch to", "rebuild")
+                if action in ("switch to", "rebuild"):
+                    return ("rebuild", path) if action == "rebuild" else ("switch", path, self.path())
                 if self.words[self.at + 1 : self.at + 3] == ["add", "masked"]:
                     name = self.name()
                     self.expect("add masked with ( function =")
@@ -173,7 +177,9 @@ class StatementParser(QueryParser):
         def element() -> None:
             if self.accept("constraint"):
                 self.name()
-            if self.accept("primary key"):
+            if self.accept("period for system_time"):
+                self.enclosed(self.name)
+            elif self.accept("primary key"):
                 self.accept("clustered", "nonclustered")
                 directions.update({node[1][0]: is_descending for node, is_descending in self.enclosed(self.ordering)})
                 key.extend(directions)
@@ -181,6 +187,7 @@ class StatementParser(QueryParser):
                 columns.append(self.column(key))
 
         self.enclosed(element)
+        self.accept("with ( system_versioning = on )")
         return "create_table", path, [replace(it, is_descending=directions.get(it.name, False)) for it in columns], key
 
     def column(self, key: list[str]) -> Column:
@@ -194,6 +201,11 @@ class StatementParser(QueryParser):
         if column.type.family == "string":
             column.type = replace(column.type, collation=collation)
         column.is_nullable = column.type.name != "timestamp"
+        if self.accept("generated always as row"):
+            is_start = self.expect("start", "end") == "start"
+            column.default = StatementParser("SYSUTCDATETIME()" if is_start else PERIOD_END).sum()
+            column.is_nullable = False
+            self.accept("hidden")
         while word := self.accept("not null", "null", "primary key", "default", "identity"):
             if word == "default":
                 column.default = self.sum()

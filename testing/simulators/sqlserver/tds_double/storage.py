@@ -105,6 +105,8 @@ class Table:
         self.unique: dict[str, list[str]] = {}
         # A row-level security policy: its name, and the highest first column of the rows that it lets pass.
         self.policy: tuple[str, int] | None = None
+        # The id of the table's only partition. A switch exchanges it, and a rebuild replaces it.
+        self.hobt_id = 2**56 + (object_id << 16)
         self.last_column_id = len(columns)
         self.serial = self.identity = self.created = self.modified = self.altered = 0
 

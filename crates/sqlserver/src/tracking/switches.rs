@@ -1,0 +1,73 @@
+//! Notices `ALTER TABLE … SWITCH`, which moves rows into or out of a table without change rows
+//! (rule R7).
+//!
+//! `cdc.ddl_history` lists a statement under the table that it alters, which is the table that loses
+//! the rows. A table that receives rows is recognised by its partitions.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::history::Clock;
+use crate::client::{Fields, sql};
+use crate::error::Result;
+use crate::preflight::Session;
+use crate::source::SqlServer;
+
+/// A summary of a table's partitions at one check. Its JSON is a stored format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Partitions {
+    /// A checksum of the ids of the partitions' heaps or B-trees.
+    checksum: i64,
+    /// The number of partitions that have rows.
+    filled: i64,
+    /// The time on the server's clock up to which switches have been handled.
+    switched: i64,
+}
+
+impl Partitions {
+    /// Returns true if a switch has happened since `earlier`.
+    ///
+    /// A switch exchanges a partition that has rows for an empty one. An index rebuild changes only
+    /// the checksum, and ordinary writes change only the number of filled partitions.
+    const fn shows_switch(self, earlier: Self) -> bool {
+        self.switched > earlier.switched
+            || self.checksum != earlier.checksum && self.filled != earlier.filled
+    }
+}
+
+impl SqlServer {
+    /// Reads each table again, or marks it as stale, if it took part in a switch since the last
+    /// check.
+    pub(crate) async fn check_switches(&mut self) -> Result<()> {
+        let Session { connection, database, .. } = &mut self.session;
+        let statements = connection.all(sql::SWITCHES).await;
+        let statements = statements.map_err(|failure| database.cdc_failure(failure))?;
+        let times: HashMap<_, _> =
+            statements.iter().filter_map(|row| row.int(0).zip(row.time(1))).collect();
+        let summary = |row: &Fields| {
+            let (table, checksum, filled) = (row.int(0)?, row.number(1)?, row.number(2)?);
+            let switched = times.get(&table).copied().unwrap_or(0);
+            Some((table, Partitions { checksum, filled, switched }))
+        };
+        let found: HashMap<_, _> =
+            connection.all(sql::PARTITIONS).await?.iter().filter_map(summary).collect();
+        let tables = self.context.state.tables().iter().filter_map(|(name, table)| {
+            Some((name.clone(), table.partitions, *found.get(&table.capture.source)?))
+        });
+        for (name, earlier, mut current) in tables.collect::<Vec<_>>() {
+            current.switched = current.switched.max(earlier.map_or(0, |old| old.switched));
+            if earlier.is_some_and(|earlier| current.shows_switch(earlier)) {
+                // The capture job may add the same statement to `cdc.ddl_history` later.
+                let clock = Clock::read(&mut self.session.connection, &self.settings).await?;
+                current.switched = current.switched.max(clock.now);
+                let reason = "ALTER TABLE SWITCH has moved rows into or out of it";
+                self.respond_to_drift(&name, reason.to_owned());
+            }
+            if earlier != Some(current) {
+                self.context.state.change_table(&name, |table| table.partitions = Some(current));
+            }
+        }
+        Ok(())
+    }
+}
