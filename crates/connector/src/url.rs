@@ -28,6 +28,18 @@ pub trait UrlForm: Send + Sync {
     /// Returns the key whose value, or whose first item, names the captured database.
     fn database_key(&self) -> &'static str;
 
+    /// Returns this source's name for a key that most sources share, such as `database.password` or
+    /// `topic.prefix`. The default is the shared name.
+    fn key(&self, common: &'static str) -> &'static str {
+        common
+    }
+
+    /// Returns the keys, other than host, port and [`Self::database_key`], whose values tell two
+    /// databases apart. The default has none.
+    fn identity_keys(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Reads a URL. `environment` looks up variables such as [`Self::password_variable`].
     ///
     /// # Errors

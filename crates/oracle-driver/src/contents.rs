@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_oracle::transaction::row_id::{PLACEHOLDER, is_placeholder, object_prefix};
 use highwater_oracle::{
     ClientSession, ObjectId, Operation, RedoAddress, RedoPoint, RedoRow, RedoThread, RowMark,
     RowQuery, SessionError, TransactionKey, Xid,
@@ -20,8 +21,10 @@ const COLUMNS: &str = "THREAD#, SCN, RS_ID, SSN, SRC_CON_ID, XIDUSN, XIDSLT, XID
 /// that LogMiner does not support.
 const OF_ROWS: &str = "OPERATION_CODE IN (1, 2, 3, 9, 10, 11, 28, 29, 68, 70, 71, 91, 92, 93, 255)";
 
-/// INTERNAL rows that end a statement on large objects (Debezium dbz#1735).
-const OF_STATEMENT_ENDS: &str = "OPERATION_CODE = 0 AND ROW_ID <> 'AAAAAAAAAAAAAAAAAA'";
+/// INTERNAL rows that end a statement on large objects (Debezium dbz#1735). Such a row has a real
+/// ROWID, and is not the first of its transaction.
+const OF_STATEMENT_ENDS: &str =
+    "OPERATION_CODE = 0 AND SUBSTR(ROW_ID, 7) <> 'AAAAAAAAAAAA' AND SEQUENCE# > 1";
 
 /// SQL condition that selects START, COMMIT and ROLLBACK rows.
 const OF_TRANSACTIONS: &str = "OPERATION_CODE IN (6, 7, 36)";
@@ -48,7 +51,8 @@ pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
         binds.add(query.unnamed_until)
     );
     let named = of_objects(query, in_list_max).chain(of_tables(query, in_list_max));
-    let captured = any_of(named.chain([format!("({OF_ROWS} AND {unnamed})")]));
+    let captured = named.chain([format!("({OF_ROWS} AND {unnamed})")]);
+    let captured = any_of(captured.chain(of_row_ids(query, in_list_max)));
     let users: Vec<_> = query.excluded_users.iter().map(|user| literal(user)).collect();
     let by_others =
         format!("(USERNAME IS NULL OR NOT ({}))", is_in("USERNAME", &users, in_list_max));
@@ -95,6 +99,15 @@ fn of_objects(query: &RowQuery, most: usize) -> impl Iterator<Item = String> {
         0 => is_in("DATA_OBJ#", &numbers, most),
         _ => format!("(SRC_CON_ID = {container} AND {})", is_in("DATA_OBJ#", &numbers, most)),
     })
+}
+
+/// Builds the condition for INTERNAL rows whose ROWID points into a captured object. These rows have
+/// no table name (debezium/debezium#8076), and may lack the object number too.
+fn of_row_ids(query: &RowQuery, most: usize) -> Option<String> {
+    let prefixes: Vec<_> =
+        query.objects.iter().map(|object| literal(&object_prefix(object.number))).collect();
+    let is_captured = || is_in("SUBSTR(ROW_ID, 1, 6)", &prefixes, most);
+    (!prefixes.is_empty()).then(|| format!("(OPERATION_CODE = 0 AND {})", is_captured()))
 }
 
 fn of_tables(query: &RowQuery, most: usize) -> impl Iterator<Item = String> {
@@ -150,6 +163,10 @@ pub(crate) fn row(row: &mut Cells, clock: Clock) -> Result<RedoRow, SessionError
     // For an object that is missing from the dictionary, the table name is only `OBJ#` and a
     // number.
     read.table.take_if(|_| read.owner.is_none());
+    // Placeholders are compared with each other, and some have an object number.
+    if is_placeholder(&read.row_id) {
+        PLACEHOLDER.clone_into(&mut read.row_id);
+    }
     Ok(read)
 }
 

@@ -10,7 +10,7 @@ use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, MovePlan,
     MoveTarget, OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm,
     Retention, Routing, SideTopic, SideTopics, SourceConnector, SourceOffset, SourcePartition,
-    SourceTask, Topics, Writers, schema_topic,
+    SourceTask, Topics, UrlForm, Writers, schema_topic,
 };
 
 use crate::mining::MiningError;
@@ -95,6 +95,10 @@ impl SourceConnector for OracleConnector {
 
     fn config(&self) -> &ConfigDef {
         &self.definition
+    }
+
+    fn url_form(&self) -> Option<&'static dyn UrlForm> {
+        Some(&crate::settings::url::Url)
     }
 
     fn partition(&self, config: &Config) -> SourcePartition {

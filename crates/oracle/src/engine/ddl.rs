@@ -251,6 +251,9 @@ impl<O: RecordOutput> Engine<O> {
             self.pending_layouts.remove(table);
             self.recheck(table);
         }
+        if !self.was_acknowledged(row)? {
+            self.follow_staleness(&ddl, before.as_deref(), &effect);
+        }
         if let Effect::Next { version, .. } = &effect {
             let position = self.safe();
             self.describe(version, &position);
@@ -285,6 +288,7 @@ impl<O: RecordOutput> Engine<O> {
             self.add_pending([version.table.to_string()]);
         } else {
             self.warn_until_restart(unproven(&version.table));
+            self.mark_stale(&version.table);
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ mod rows;
 mod signals;
 mod snapshot_delivery;
 mod snapshot_reader;
+mod stale_tables;
 mod startup;
 mod table_check;
 
@@ -29,7 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_cdc::filter::work_table_notice;
-use highwater_connector::SourceRecord;
+use highwater_connector::{SourceRecord, StaleTable};
 use thiserror::Error;
 
 use crate::delivery::{Delivery, Output};
@@ -126,6 +127,8 @@ pub struct EngineProgress {
     pub snapshot: Option<String>,
     /// Problems that do not stop the task.
     pub warnings: Vec<String>,
+    /// The tables of which consumers have wrong rows until an operator requests a snapshot.
+    pub(crate) stale_tables: Vec<StaleTable>,
 }
 
 /// Mines one database and writes the committed changes to a `RecordOutput`.
@@ -252,7 +255,25 @@ impl<O: RecordOutput> Engine<O> {
                 .cloned()
                 .chain(work_table_notice(self.miner.objects().work_tables()))
                 .collect(),
+            stale_tables: self.stale_tables(),
         }
+    }
+
+    /// Returns an SCN that is above that of every commit so far.
+    pub(crate) fn redo_end(&mut self) -> Result<Scn, Stopped> {
+        let scn = self.ask(|session| session.current_scn())?;
+        // On a primary, the query itself advances the SCN.
+        Ok(if self.miner.topology().is_standby() { scn.next() } else { scn })
+    }
+
+    /// Returns true if all commits before `end` have been passed to the `RecordOutput`, and no
+    /// snapshot is waiting or running.
+    pub(crate) fn has_delivered_before(&self, end: Scn) -> bool {
+        let snapshot = &self.snapshots.progress;
+        self.miner.cursor().scn >= end
+            && !snapshot.is_running()
+            && snapshot.queued.is_empty()
+            && self.pending().0.is_empty()
     }
 
     fn read(&mut self) -> Result<Step, MiningError> {

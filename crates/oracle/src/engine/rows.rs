@@ -66,7 +66,9 @@ impl<O: RecordOutput> Engine<O> {
     fn internal(&mut self, row: &RedoRow) -> Result<(), Stopped> {
         // A row without an address is read again with each step of its log.
         let is_end = !row.is_undo && row.at.address.is_some() && !is_placeholder(&row.row_id);
-        let table = self.miner.objects().table_of(row);
+        // Such a row has no table name, and its object number is not documented.
+        let objects = self.miner.objects();
+        let table = objects.table_of(row).or_else(|| objects.table_of_row_id(row));
         if let Some(table) = table.filter(|_| rule!("lob.statement_end", is_end => false)) {
             self.end_statement(row.transaction, &table, &row.row_id)?;
         }

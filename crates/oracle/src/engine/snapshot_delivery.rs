@@ -57,6 +57,7 @@ impl<O: RecordOutput> Engine<O> {
             ("table_done", chunk.is_last.to_string()),
         ];
         let rows = chunk.row_count();
+        self.repair_with(&chunk);
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
         let steps = chunk.steps(self.snapshots.progress.clone(), self.next_table(&after).is_none());

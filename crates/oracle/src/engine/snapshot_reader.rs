@@ -261,7 +261,7 @@ impl<O: RecordOutput> Engine<O> {
         self.progress.set_snapshot_pending(pending.write());
     }
 
-    fn pending(&self) -> Pending {
+    pub(super) fn pending(&self) -> Pending {
         Pending::read(self.progress.position().base.snapshot_pending.as_deref())
     }
 

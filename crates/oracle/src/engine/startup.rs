@@ -17,7 +17,7 @@ use crate::mining::logs::topology::Topology;
 use crate::mining::reconnect::Backoff;
 use crate::mining::{Miner, MiningFrom};
 use crate::position::{Position, Progress, ResumePoint};
-use crate::schema::{LayoutVersion, Layouts};
+use crate::schema::{LayoutVersion, Layouts, Skipped};
 use crate::session::Session;
 use crate::snapshot::{Snapshot, SnapshotMode};
 use crate::transaction::buffer::Buffer;
@@ -74,6 +74,11 @@ impl<O: RecordOutput> Engine<O> {
         let mut layouts = Layouts::new(settings.keys.clone(), Arc::new(is_excluded));
         let stored = start.tables.iter().map(LayoutVersion::read).collect::<Result<Vec<_>, _>>()?;
         let described = stored.iter().map(|version| version.table.clone()).collect();
+        layouts.skipped = match (&start.offset, position.base.skipped_from) {
+            (None, _) => Skipped::Unknown,
+            (_, Some(scn)) => Skipped::From(scn),
+            (_, None) => Skipped::Nothing,
+        };
         layouts.restore(stored, miner.cursor());
         let mut engine = Self {
             session,

@@ -194,6 +194,12 @@ impl CapturedObjects {
         self.tables.get(&row.object).cloned().or_else(|| named_table(row).map(Arc::new))
     }
 
+    /// Returns the captured table to which a redo row's ROWID points.
+    pub(crate) fn table_of_row_id(&self, row: &RedoRow) -> Option<Arc<TableName>> {
+        let number = crate::transaction::lob::row_id::object_number(&row.row_id)?;
+        self.tables.get(&ObjectId { number, ..row.object }).cloned()
+    }
+
     /// Returns true if the mining step must end at this DDL row. Such a DDL may change the captured
     /// objects or a captured table's definition, so the dictionary must be queried before the next
     /// row is read.

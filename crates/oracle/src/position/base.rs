@@ -41,6 +41,8 @@ pub struct Base {
     /// Tables that were added during streaming and wait for a snapshot, as serialized by the
     /// snapshot module.
     pub snapshot_pending: Option<String>,
+    /// Tables whose rows DDL has changed without redo rows, as JSON text.
+    pub(crate) stale_tables: Option<String>,
     /// The start SCN and the open transactions of a first start.
     pub floor: Option<StartFloor>,
     /// Offset fields that this release does not know. They are written back unchanged.

@@ -17,7 +17,7 @@ use crate::{Identity, OracleError, RedoPoint, Scn, TransactionKey};
 const VERSION: u64 = 1;
 
 /// All fields of an offset.
-pub const FIELDS: [&str; 30] = [
+pub const FIELDS: [&str; 31] = [
     "v",
     "resume_scn",
     "resume_rs_id",
@@ -45,6 +45,7 @@ pub const FIELDS: [&str; 30] = [
     "debezium_signal_topic",
     "skipped_from_scn",
     "snapshot_pending",
+    "stale_tables",
     "start_floor_scn",
     "start_open_scn",
     "start_open_xids",
@@ -104,6 +105,7 @@ impl Position {
         let texts = [
             ("snapshot", &base.snapshot),
             ("snapshot_pending", &base.snapshot_pending),
+            ("stale_tables", &base.stale_tables),
             ("signal_topic", &base.signal_topic),
             ("debezium_signal_topic", &base.debezium_signal_topic),
         ];
@@ -191,6 +193,7 @@ fn base(fields: Fields<'_>) -> Result<Base, OracleError> {
         debezium_signal_offset: fields.number("debezium_signal_offset")?,
         skipped_from: fields.scn("skipped_from_scn")?,
         snapshot_pending: text("snapshot_pending")?,
+        stale_tables: text("stale_tables")?,
         floor: floor(fields)?,
         extras: extras(fields.0),
     })

@@ -6,6 +6,7 @@ use super::column_edit::ColumnEdit;
 use super::ddl_class::{DdlClass, WrittenName, classify, table_named};
 use super::identity::{Identity, Predecessor};
 use super::key::Key;
+use super::start::Skipped;
 use super::versions::{LayoutVersion, Layouts, TableVersions};
 use crate::{OracleError, RedoPoint, TableLayout, TableName};
 
@@ -126,7 +127,11 @@ impl Layouts {
                 let before = predecessor(versions, ddl, renamed.as_deref());
                 version.identify(before, &edit, &self.is_excluded);
                 if let Some(current) = versions.current().filter(|_| versions.may_have_skipped) {
-                    version.distrust_names(current, &self.is_excluded);
+                    version.distrust_names(
+                        current,
+                        self.skipped != Skipped::Nothing,
+                        &self.is_excluded,
+                    );
                 }
                 if let Some(replaced) = versions.all().last().filter(|_| renamed.is_some()) {
                     version.replace(replaced, &self.is_excluded);

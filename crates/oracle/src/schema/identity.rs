@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::column_edit::ColumnEdit;
 use super::versions::{IsExcluded, LayoutVersion};
-use crate::TableName;
+use crate::{ColumnLayout, TableName};
 
 /// The stable ids of a table and its columns in one layout version. It is empty in a version that
 /// release 0.2.0 stored.
@@ -194,11 +194,16 @@ impl LayoutVersion {
     ///
     /// This is needed after DDL statements were skipped. They may have given the hidden column the
     /// former name of another column.
-    pub(crate) fn distrust_names(&mut self, before: &Self, hides: &IsExcluded) {
+    ///
+    /// With `may_reuse`, the statements may also have given the hidden name to another column. A
+    /// hidden column that still seems to exist is then looked for too, among the earlier columns
+    /// that have its definition or a new one.
+    pub(crate) fn distrust_names(&mut self, before: &Self, may_reuse: bool, hides: &IsExcluded) {
         for (index, old) in before.columns.iter().enumerate() {
             let hidden = before.hidden_names(&old.name, hides);
             let is_lost = hidden.iter().any(|name| self.identity.lost.contains(name));
-            if !is_lost || self.column(&old.name).is_some() {
+            let has_name = self.column(&old.name).is_some();
+            if hidden.is_empty() || !(if has_name { may_reuse } else { is_lost }) {
                 continue;
             }
             // A column never moves to a later position, and a rename keeps its type.
@@ -207,7 +212,11 @@ impl LayoutVersion {
                     .iter()
                     .all(|version| version.key.columns.contains(&column.name));
                 let is_unchanged = before.column(&column.name) == Some(*column);
-                !stays_key && (!is_unchanged || column.type_name == old.type_name)
+                let is_alike = match has_name {
+                    true => ColumnLayout { name: old.name.clone(), ..(*column).clone() } == *old,
+                    false => column.type_name == old.type_name,
+                };
+                column.name != old.name && !stays_key && (!is_unchanged || is_alike)
             });
             let suspects: Vec<String> = suspects.map(|column| column.name.clone()).collect();
             self.withhold(&suspects, &hidden);

@@ -17,6 +17,7 @@ pub mod key;
 mod object_history;
 #[cfg(test)]
 mod sample;
+mod silent_change;
 pub mod start;
 pub mod stored;
 pub mod versions;
@@ -27,6 +28,8 @@ pub use ddl_class::{DdlClass, WrittenName, classify};
 pub use ddl_objects::refreshes_objects;
 pub use identity::Identity;
 pub use key::{Key, KeyRules, KeySource, MissingKey};
+pub(crate) use silent_change::silent_change;
 pub use start::LastDdl;
+pub(crate) use start::Skipped;
 pub(crate) use versions::move_position;
 pub use versions::{IsExcluded, LayoutVersion, Layouts};

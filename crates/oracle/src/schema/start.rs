@@ -24,6 +24,16 @@ impl LastDdl {
     }
 }
 
+/// The redo that was passed over before a start, and with it any DDL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Skipped {
+    Nothing,
+    /// An operator moved the offset forward from this SCN.
+    From(Scn),
+    /// There is no offset, so any DDL since the stored layouts is skipped.
+    Unknown,
+}
+
 /// The decision about a stored layout that differs from the dictionary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LayoutDecision {
@@ -91,8 +101,16 @@ impl Layouts {
             }
             return Ok(Some(self.push(version)));
         };
+        let has_skipped = self.skipped != Skipped::Nothing;
         if current.fits(&layout, &key) {
-            return Ok(None);
+            // Skipped statements may have given the same names to other columns.
+            if !matches!(self.skipped, Skipped::From(scn) if last_ddl.is_after(scn)) {
+                return Ok(None);
+            }
+            let mut version = first(versions, layout, key, resume.scn, !is_ahead);
+            version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
+            version.distrust_names(current, true, &self.is_excluded);
+            return Ok(version.identity.is_unproven.then(|| self.push(version)));
         }
         let is_allowed = rules.allow(&layout.name, &current.key);
         match verdict(current, &layout, is_allowed, is_ahead, &resume.marks) {
@@ -103,7 +121,8 @@ impl Layouts {
             LayoutDecision::Adopt => {
                 let mut version = first(versions, layout, key, resume.scn, !is_ahead);
                 version.identify(Predecessor::Same(current), &ColumnEdit::None, &self.is_excluded);
-                version.distrust_names(current, &self.is_excluded);
+                let may_reuse = has_skipped && current.columns != version.columns;
+                version.distrust_names(current, may_reuse, &self.is_excluded);
                 Ok(Some(self.push(version)))
             }
             LayoutDecision::Mismatch => Err(mismatch(&layout.name, current.number, resume.scn)),

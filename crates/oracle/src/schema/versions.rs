@@ -9,6 +9,7 @@ use highwater_connector::CONNECTOR_NAME;
 use super::identity::Identity;
 use super::key::{Key, KeyRules, KeySource};
 use super::object_history::ObjectHistory;
+use super::start::Skipped;
 use crate::{
     Code, ColumnLayout, Cursor, Marks, OracleError, RedoPoint, Scn, SupplementalLogging,
     TableLayout, TableName,
@@ -161,6 +162,8 @@ pub struct Layouts {
     /// kept until the new name has its own version.
     pub(crate) renamed: BTreeMap<TableName, Arc<LayoutVersion>>,
     pub(super) objects: ObjectHistory,
+    /// The redo that was passed over before this start.
+    pub(crate) skipped: Skipped,
 }
 
 impl fmt::Debug for Layouts {
@@ -178,6 +181,7 @@ impl Layouts {
             tables: BTreeMap::new(),
             renamed: BTreeMap::new(),
             objects: ObjectHistory::default(),
+            skipped: Skipped::Nothing,
         }
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod problems;
 pub(crate) mod sample;
 mod snapshot;
 mod topics;
+pub(crate) mod url;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The source task: runs the engine on its own thread and hands its records to the worker.
 
 mod action_query;
+mod barrier;
 mod dictionary_builder;
 mod side_topics;
 mod thread;
@@ -10,7 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, Start, TaskStore,
+    ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, StaleTable, Start,
+    TaskStore,
 };
 use tokio::time::timeout;
 
@@ -185,6 +187,20 @@ impl SourceTask for OracleTask {
         progress.snapshot.map_or_else(|| stream.clone(), |it| format!("{stream}. {it}"))
     }
 
+    fn stale_tables(&self) -> Vec<StaleTable> {
+        self.progress().map(|progress| progress.stale_tables).unwrap_or_default()
+    }
+
+    /// Starts a barrier, except with `cdc.snapshot.mode=snapshot_only`, which reads no changes.
+    fn request_barrier(&mut self) -> bool {
+        self.engine.iter().for_each(|engine| engine.barriers.request());
+        self.settings.snapshot.mode != SnapshotMode::Only
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        self.engine.as_ref().is_some_and(|engine| engine.barriers.is_passed(engine.returned))
+    }
+
     fn facts(&self) -> Vec<Fact> {
         let Some(progress) = self.progress() else { return Vec::new() };
         let mut facts = vec![
@@ -196,6 +212,9 @@ impl SourceTask for OracleTask {
             ("spilled_bytes", progress.spilled_bytes.to_string()),
         ];
         let mut warnings = progress.warnings;
+        warnings.extend(progress.stale_tables.iter().map(|StaleTable { table, reason }| {
+            format!("{table} is stale: {reason}; request a snapshot of the table")
+        }));
         warnings.extend(self.action_query.as_ref().and_then(ActionQuery::warning));
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         facts

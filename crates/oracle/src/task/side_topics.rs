@@ -42,22 +42,28 @@ impl SideTopics {
 
     /// Passes new records from the connector's signal topic and Debezium's signal topic to the
     /// engine. Does nothing until the poll interval has elapsed.
+    ///
+    /// Returns true if the topics were read to their ends.
     pub(crate) fn pass_signals<O: RecordOutput>(
         &mut self,
         engine: &mut Engine<O>,
-    ) -> Result<(), Stopped> {
+    ) -> Result<bool, Stopped> {
         if self.settings.snapshot.mode == SnapshotMode::Only || Instant::now() < self.next_look {
-            return Ok(());
+            return Ok(false);
         }
         let (settings, [mut own, mut debezium]) = (&self.settings, engine.signal_topics());
         // An unavailable broker also fails the task's records. Otherwise the next poll finds the signals.
-        let signals = self.unread(&settings.topics.signals, &mut own).unwrap_or_default();
+        let signals = self.unread(&settings.topics.signals, &mut own).ok();
         let others = settings.debezium.options.signal_topic.as_ref().and_then(|topic| {
             self.skip_old_signals(topic, &mut debezium).ok()?;
             self.unread(topic, &mut debezium).ok()
         });
         engine.set_signal_topics([own, debezium]);
-        for (offset, OwnRecord { key, value, .. }) in signals {
+        let is_whole =
+            |read: &Option<Vec<_>>| read.as_ref().is_some_and(|all| all.len() < MOST_SIGNALS);
+        let is_drained = is_whole(&signals)
+            && (settings.debezium.options.signal_topic.is_none() || is_whole(&others));
+        for (offset, OwnRecord { key, value, .. }) in signals.unwrap_or_default() {
             engine.signal(
                 offset,
                 value.as_deref().filter(|_| settings.takes_signal(key.as_deref())),
@@ -68,7 +74,7 @@ impl SideTopics {
             engine.debezium_signal(offset, value.as_deref().filter(|_| is_for_connector));
         }
         self.next_look = Instant::now() + SIGNAL_POLL_INTERVAL;
-        Ok(())
+        Ok(is_drained)
     }
 
     /// Skips the signals that a topic held before the connector first read it.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use highwater_connector::{Position, SourceItem, SourceOffset, SourceRecord, Start, TaskStore};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::barrier::{Barrier, BarrierCounters};
 use super::dictionary_builder::DictionaryBuilder;
 use super::side_topics::SideTopics;
 use crate::engine::output::{Closed, RecordOutput};
@@ -29,6 +30,9 @@ pub(crate) struct EngineThread {
     pub(crate) progress: watch::Receiver<Option<EngineProgress>>,
     /// Sends stored offsets to the engine.
     pub(crate) stored: watch::Sender<Option<SourceOffset>>,
+    pub(super) barriers: Arc<BarrierCounters>,
+    /// The number of items that [`Self::next`] has returned.
+    pub(super) returned: u64,
     opened: oneshot::Receiver<SourceOffset>,
     go: Option<oneshot::Sender<()>>,
     is_stopped: Arc<AtomicBool>,
@@ -50,7 +54,13 @@ impl EngineThread {
         let (go, gone) = oneshot::channel();
         let (stored, storing) = watch::channel(None);
         let is_stopped = Arc::new(AtomicBool::new(false));
-        let queue = Queue { items: sender, stored: storing, is_stopped: Arc::clone(&is_stopped) };
+        let barriers = Arc::<BarrierCounters>::default();
+        let queue = Queue {
+            items: sender,
+            stored: storing,
+            barriers: Arc::clone(&barriers),
+            is_stopped: Arc::clone(&is_stopped),
+        };
         let topics = SideTopics::new(store, Arc::clone(&settings));
         let starting = ThreadContext { settings, sessions, start, topics, opening, gone, said };
         let name = format!("oracle-{}", starting.settings.records.prefix);
@@ -59,12 +69,29 @@ impl EngineThread {
         let run = move || span.in_scope(|| starting.run(queue));
         let work = thread::Builder::new().name(name).spawn(run)?;
         let received = VecDeque::new();
-        Ok(Self { items, received, progress, stored, opened, go: Some(go), is_stopped, work })
+        Ok(Self {
+            items,
+            received,
+            progress,
+            stored,
+            barriers,
+            returned: 0,
+            opened,
+            go: Some(go),
+            is_stopped,
+            work,
+        })
     }
 
     /// Waits for the next items and returns at most `most`. An empty result means that the engine
     /// has ended. Cancelling the wait loses nothing.
     pub(crate) async fn next(&mut self, most: usize) -> Vec<SourceItem> {
+        let items = self.receive(most).await;
+        self.returned += items.len() as u64;
+        items
+    }
+
+    async fn receive(&mut self, most: usize) -> Vec<SourceItem> {
         if self.received.is_empty() {
             let Some(items) = self.items.recv().await else { return Vec::new() };
             self.received = items.into();
@@ -126,11 +153,13 @@ struct Queue {
     /// as building several records.
     items: mpsc::Sender<Vec<SourceItem>>,
     stored: watch::Receiver<Option<SourceOffset>>,
+    barriers: Arc<BarrierCounters>,
     is_stopped: Arc<AtomicBool>,
 }
 
 impl Queue {
     fn send(&self, items: Vec<SourceItem>) -> Result<(), Closed> {
+        self.barriers.count_sent(items.len());
         self.items.blocking_send(items).map_err(|_| Closed)
     }
 }
@@ -187,14 +216,20 @@ impl ThreadContext {
         }
         engine.report_gap()?;
         let builder = DictionaryBuilder::spawn(&self.settings, &self.sessions)?;
+        let mut barrier = Barrier::new(Arc::clone(&pausing.barriers));
         loop {
             builder.outcomes.try_iter().for_each(|outcome| engine.say_build(&outcome));
-            let handled = self.topics.pass_signals(&mut engine);
+            let waiting = barrier.waiting();
+            let handled = self.topics.pass_signals(&mut engine).and_then(|is_drained| {
+                let ready = waiting.filter(|_| is_drained);
+                ready.map_or(Ok(()), |number| barrier.begin(number, &mut engine))
+            });
             let turn = handled.and_then(|()| engine.turn()).or_else(|why| {
                 engine.say_stop(&why)?;
                 Err(why)
             })?;
             self.said.send_replace(Some(engine.progress()));
+            barrier.advance(&engine);
             let is_busy = turn == Turn::Moved && engine.has_backlog();
             pausing.wait(if is_busy { Duration::ZERO } else { pause })?;
         }

@@ -22,3 +22,5 @@ pub use lob::{
     assembler as lob_assembler, image as lob_image, piece as lob_piece, row_id as lob_row_id,
 };
 pub use spill::frame as spill_frame;
+
+pub use lob::row_id;

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use highwater_cdc::schema::{Dialect, SchemaChange};
 
 use crate::schema::sample::{self, cursor, point};
-use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, classify};
+use crate::schema::{Ddl, DdlClass, KeyRules, LastDdl, LayoutVersion, Layouts, Skipped, classify};
 use crate::{Scn, TableLayout, TableName};
 
 /// Test fixture for a series of DDL statements. It starts with a table `HR.T (ID, A, SSN)` as
@@ -219,6 +219,22 @@ fn skipped_ddl_withholds_an_old_name_that_a_hidden_column_may_have_taken() {
     with_later_ddl.meet(layout_of("T", &["ID", "A", "B"]), LastDdl::At(Scn(200)));
     with_later_ddl.run("ALTER TABLE hr.t ADD (b NUMBER)", &["ID", "A", "B"]);
     assert_eq!(with_later_ddl.visible(), ["ID"]);
+}
+
+#[test]
+fn skipped_ddl_that_reuses_the_hidden_name_withholds_the_columns_before_it() {
+    // The statements `DROP COLUMN a`, `RENAME COLUMN ssn TO a` and `ADD ssn` were skipped.
+    let visible = |skipped, columns: &[&str], last_ddl| {
+        let mut migration = Migration::new();
+        migration.layouts.skipped = skipped;
+        migration.meet(layout_of("T", columns), last_ddl);
+        migration.visible()
+    };
+    let (same, skipped) = (["ID", "A", "SSN"], Skipped::From(Scn(50)));
+    assert_eq!(visible(skipped, &same, LastDdl::At(Scn(60))), ["ID"]);
+    assert_eq!(visible(skipped, &same, LastDdl::At(Scn(40))), ["ID", "A"]);
+    assert_eq!(visible(Skipped::Nothing, &same, LastDdl::At(Scn(60))), ["ID", "A"]);
+    assert_eq!(visible(Skipped::Unknown, &["ID", "A", "SSN", "B"], LastDdl::LongAgo), ["ID", "B"]);
 }
 
 #[test]

@@ -8,9 +8,29 @@ use crate::RedoPoint;
 /// The `ROW_ID` of a row whose slot in its block was not yet known when its redo was written.
 pub const PLACEHOLDER: &str = "AAAAAAAAAAAAAAAAAA";
 
-/// Whether a `ROW_ID` is the placeholder.
+/// The digits of a ROWID.
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// The number of digits at the start of a ROWID that hold the data object number.
+const OBJECT_DIGITS: usize = 6;
+
+/// Returns true if a `ROW_ID` names no file, block or row, whatever its object number is.
 pub fn is_placeholder(row_id: &str) -> bool {
-    row_id == PLACEHOLDER
+    row_id.get(OBJECT_DIGITS..) == PLACEHOLDER.get(OBJECT_DIGITS..)
+}
+
+/// Returns the data object number with which a ROWID begins. It equals the object number of the
+/// table or partition until that is truncated or moved.
+pub fn object_number(row_id: &str) -> Option<u64> {
+    row_id.get(..OBJECT_DIGITS)?.bytes().try_fold(0, |number, digit| {
+        Some(number << 6 | DIGITS.iter().position(|known| *known == digit)? as u64)
+    })
+}
+
+/// Returns the digits with which the ROWIDs of a data object begin.
+pub fn object_prefix(number: u64) -> String {
+    let digit = |place: usize| char::from(DIGITS[(number >> (6 * place) & 63) as usize]);
+    (0..OBJECT_DIGITS).rev().map(digit).collect()
 }
 
 /// Returns a synthetic ROWID for a change that begins at `at`: the placeholder followed by the redo
@@ -39,6 +59,13 @@ mod tests {
         let id = synthetic(&at(8000));
         assert_eq!(&*id, "AAAAAAAAAAAAAAAAAA#0x00002a.00001f40.0010/3");
         assert!(!is_placeholder(&id) && is_placeholder("AAAAAAAAAAAAAAAAAA"));
+    }
+
+    #[test]
+    fn the_object_number_is_no_part_of_a_placeholder() {
+        assert!(is_placeholder("AAARFwAAAAAAAAAAAA") && !is_placeholder("AAARFwAAHAAAACBAAA"));
+        assert_eq!(object_number("AAARFwAAHAAAACBAAC"), Some(70_000));
+        assert_eq!(object_prefix(70_000), "AAARFw");
     }
 
     #[test]

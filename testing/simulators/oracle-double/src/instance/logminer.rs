@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use highwater_oracle::{Dictionary, MiningStart, RedoRow, Scn, Session as _};
+use highwater_oracle::{Dictionary, MiningStart, Operation, RedoRow, Scn, Session as _};
 
 use super::session::InstanceSession;
 use super::{ZONE, shown};
@@ -10,7 +10,8 @@ use crate::sql::{Relation, row};
 use crate::{Ora, Value};
 
 const CONTENTS: &str = "THREAD# SCN RS_ID SSN SRC_CON_ID XIDUSN XIDSLT XIDSQN OPERATION_CODE ROLLBACK CSF STATUS INFO \
-    TIMESTAMP DATA_OBJ# DATA_OBJV# SRC_CON_NAME SEG_OWNER TABLE_NAME ROW_ID USERNAME SESSION# SERIAL# CLIENT_ID SQL_REDO";
+    TIMESTAMP DATA_OBJ# DATA_OBJV# SRC_CON_NAME SEG_OWNER TABLE_NAME ROW_ID USERNAME SESSION# SERIAL# CLIENT_ID SQL_REDO \
+    SEQUENCE#";
 
 /// The supported LogMiner option strings and the dictionary that each selects. The simulation
 /// writes statements without ROWID and delimiter, and supports no other options.
@@ -120,7 +121,8 @@ impl InstanceSession {
 fn values(row: RedoRow) -> Vec<Value> {
     let (at, xid, session) = (row.at, row.transaction.xid, row.session);
     let rs_id = at.address.map_or("0x000000.00000000.0000".to_owned(), |address| address.rs_id());
-    let is_unnamed = row.owner.is_none() && row.object.number != 0;
+    let is_unnamed =
+        row.owner.is_none() && row.object.number != 0 && row.operation != Operation::Internal;
     let (owner, table) = match is_unnamed {
         true => (Some("UNKNOWN".to_owned()), Some(format!("OBJ# {}", row.object.number))),
         false => (row.owner, row.table),
@@ -152,5 +154,7 @@ fn values(row: RedoRow) -> Vec<Value> {
         session.serial,
         session.client_id,
         row.sql_redo,
+        // The simulation does not number the statements of a transaction beyond the first.
+        if row.operation == Operation::Start { 1_u32 } else { 2 },
     ]
 }

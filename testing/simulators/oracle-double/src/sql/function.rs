@@ -11,7 +11,7 @@ pub(super) fn check(name: &str, arguments: usize) -> Result<(), Ora> {
         "TRIM" | "CAST" | "RAWTOHEX" | "HEXTORAW" | "CHARTOROWID" | "TO_CLOB" | "XMLSERIALIZE"
         | "SYS_EXTRACT_UTC" | "TIMESTAMP_TO_SCN" | "DBMS_LOB.GETLENGTH" => 1..=1,
         "TO_CHAR" | "TO_NUMBER" | "TO_DATE" | "TO_TIMESTAMP" => 1..=3,
-        "SYS_CONTEXT" => 2..=3,
+        "SYS_CONTEXT" | "SUBSTR" => 2..=3,
         _ => return Err(Ora::new(904, format!("\"{name}\": invalid identifier"))),
     };
     allowed
@@ -29,6 +29,14 @@ pub(super) fn call(
     Ok(match (name, arguments) {
         (_, [Null, ..]) => Null,
         ("TRIM", [Text(text)]) => Text(text.trim().to_owned()),
+        ("SUBSTR", [Text(text), Number(start), length @ ..]) => {
+            let skipped = start.parse::<usize>().unwrap_or(1).saturating_sub(1);
+            let taken = match length {
+                [Number(length)] => length.parse().unwrap_or(0),
+                _ => usize::MAX,
+            };
+            Text(text.chars().skip(skipped).take(taken).collect())
+        }
         ("TO_NUMBER", [Text(digits)]) => Number(digits.clone()),
         ("TO_CHAR", [Text(text), Text(mask)]) if mask.contains("YYYY") => {
             Text(match (mask.starts_with('S'), text.strip_prefix('-')) {

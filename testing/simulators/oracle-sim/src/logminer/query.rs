@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_oracle::transaction::row_id::object_number;
 use highwater_oracle::{ObjectId, Operation, RedoRow, RowMark, RowQuery};
 
 use crate::logminer::render::NO_ROW;
@@ -76,7 +77,12 @@ impl RowFilter {
             Ddl => row.owner.as_deref().is_none_or(|owner| !ORACLE_OWNERS.contains(&owner)),
             MissingScn => true,
             Other(_) => false,
-            Internal => row.row_id != NO_ROW && is_captured() && !self.is_excluded(row),
+            Internal => {
+                let object =
+                    object_number(&row.row_id).map(|number| ObjectId { number, ..row.object });
+                let has_captured_id = object.is_some_and(|object| self.objects.contains(&object));
+                row.row_id != NO_ROW && (is_captured() || has_captured_id) && !self.is_excluded(row)
+            }
             _ => (is_captured() || self.is_unnamed(row)) && !self.is_excluded(row),
         }
     }

@@ -1,5 +1,6 @@
 //! Rows of `V$LOGMNR_CONTENTS` for a redo record.
 
+use highwater_oracle::transaction::row_id::object_number;
 use highwater_oracle::{
     ObjectId, Operation, RedoAddress, RedoPoint, RedoRow, RedoThread, TransactionKey, Verb, Xid,
 };
@@ -155,12 +156,17 @@ impl View<'_> {
 
     fn verbatim(&self, given: &Verbatim, names: Names) -> RedoRow {
         let row = self.row(given.operation, given.sql.as_deref());
-        let named = |text: &str| (names != Names::Lost).then(|| text.to_owned());
+        let is_internal = given.operation == Operation::Internal;
+        let named = |text: &str| (names != Names::Lost && !is_internal).then(|| text.to_owned());
+        // No source says whether a real INTERNAL row has the object number, so half of them lack it.
+        let lacks_object = is_internal
+            && row.at.scn.0.is_multiple_of(2)
+            && object_number(&given.row_id) == Some(given.object);
         let is_block = given.operation.is_piece() && given.sql.is_some();
         RedoRow {
             is_undo: given.is_undo,
             status: if is_block { NOT_EXECUTABLE } else { 0 },
-            object: ObjectId { number: given.object, ..row.object },
+            object: ObjectId { number: if lacks_object { 0 } else { given.object }, ..row.object },
             object_version: given.layout.version,
             owner: named(&given.layout.name.owner),
             table: named(&given.layout.name.table),

@@ -1,0 +1,127 @@
+//! Finds the DDL statements that change or remove existing rows without redo rows (rule R7). No I/O.
+
+use std::mem::discriminant;
+
+use super::column_type::ColumnType;
+use super::ddl_class::{DdlClass, PARTITIONS};
+use super::ddl_words::{Word, words};
+use super::{Ddl, LayoutVersion};
+use crate::ColumnLayout;
+
+/// Returns the way in which a statement changed the existing rows of a table, if it did.
+///
+/// `before` and `after` are the table's versions around the statement. `is_delivered` returns false
+/// for a column of `after` whose values consumers do not receive.
+pub(crate) fn silent_change(
+    ddl: &Ddl<'_>,
+    before: &LayoutVersion,
+    after: &LayoutVersion,
+    is_delivered: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let all: Vec<Word> = words(ddl.sql).collect();
+    if *ddl.class == DdlClass::Create || !all.first()?.is("ALTER") {
+        return None;
+    }
+    let has_pair = |first: &[&str], second: &[&str]| {
+        all.windows(2).any(|pair| pair[0].is_any(first) && pair[1].is_any(second))
+    };
+    if has_pair(&["DROP", "TRUNCATE", "EXCHANGE"], &PARTITIONS) && all.get(1)?.is("TABLE") {
+        return Some("a partition was dropped, truncated or exchanged".to_owned());
+    }
+    if has_pair(&["INCLUDING"], &["ROWS"]) {
+        return Some("INCLUDING ROWS has removed rows".to_owned());
+    }
+    let delivered = || after.columns.iter().filter(|column| is_delivered(&column.name));
+    // The dictionary may have shown the column at an earlier statement, so the text decides.
+    let added = all.iter().position(|word| word.is("ADD")).map_or(&[][..], |at| &all[at..]);
+    let is_added = |column: &&ColumnLayout| {
+        added
+            .iter()
+            .any(|word| word.clone().into_name().is_some_and(|name| name == [&*column.name]))
+    };
+    if *ddl.class == DdlClass::Columns
+        && fills_rows(added, ddl.sql)
+        && let Some(column) = delivered().find(is_added)
+    {
+        return Some(format!(
+            "the statement that added column {} gave existing rows a value",
+            column.name
+        ));
+    }
+    let converted = delivered()
+        .find(|new| before.column(&new.name).is_some_and(|old| !keeps_values(old, new)))?;
+    Some(format!("column {} was converted to {}", converted.name, converted.declared_type()))
+}
+
+/// Returns true if an ADD clause has an identity column, or a default other than NULL.
+fn fills_rows(clause: &[Word], sql: &str) -> bool {
+    // Literals are not words, so `DEFAULT 'x' NULL` has the same words as `DEFAULT NULL`.
+    let is_null =
+        |at: usize| !sql.contains('\'') && clause.get(at).is_some_and(|word| word.is("NULL"));
+    let mut numbered = clause.iter().enumerate();
+    numbered.any(|(at, word)| word.is("IDENTITY") || word.is("DEFAULT") && !is_null(at + 1))
+}
+
+/// Returns true if the values of a column read the same after its definition has changed.
+///
+/// Oracle rejects most lossy conversions unless the column is empty. It pads fixed-length text to a
+/// new length.
+fn keeps_values(old: &ColumnLayout, new: &ColumnLayout) -> bool {
+    match (old.column_type(), new.column_type()) {
+        (_, ColumnType::Char | ColumnType::Nchar) => {
+            old.type_name == new.type_name && old.length == new.length
+        }
+        (from, to) => {
+            discriminant(&from) == discriminant(&to)
+                && new.scale.is_none_or(|scale| old.scale.is_some_and(|old| old <= scale))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::{classify, sample};
+
+    fn changes(clause: &str, old: ColumnLayout, new: ColumnLayout) -> bool {
+        let version = |column| LayoutVersion { columns: vec![column], ..sample::version(1, 1) };
+        let (sql, table) = (&format!("alter table hr.t {clause}"), &sample::table());
+        let ddl = Ddl { at: sample::point(1, 1, 1), time_us: 0, table, class: &classify(sql), sql };
+        silent_change(&ddl, &version(old), &version(new), |name| name != "HIDDEN").is_some()
+    }
+
+    #[test]
+    fn defaults_and_partition_operations_change_rows() {
+        for (clause, column, expected) in [
+            ("add (c number default 5 not null)", "C", true),
+            ("add c varchar2(9) default 'x' null", "C", true),
+            ("add c number generated always as identity", "C", true),
+            ("add (c number default null)", "C", false),
+            ("add (c number)", "C", false),
+            ("add (hidden number default 5)", "HIDDEN", false),
+            ("modify (c default 5)", "C", false),
+            ("add partition rest values (default)", "C", false),
+            ("drop partition p1", "C", true),
+            ("truncate subpartition p1", "C", true),
+            ("exchange partition p1 with table hr.u", "C", true),
+            ("move including rows where c > 1", "C", true),
+            ("split partition p1 at (5)", "C", false),
+        ] {
+            let column = sample::column(column);
+            assert_eq!(changes(clause, column.clone(), column), expected, "{clause}");
+        }
+    }
+
+    #[test]
+    fn only_a_widening_keeps_values() {
+        let column = |name: &str, length| ColumnLayout {
+            type_name: name.to_owned(),
+            length: Some(length),
+            scale: None,
+            ..sample::column("C")
+        };
+        assert!(!changes("modify c varchar2(9)", column("VARCHAR2", 5), column("VARCHAR2", 9)));
+        assert!(changes("modify c char(9)", column("CHAR", 5), column("CHAR", 9)));
+        assert!(changes("modify c date", column("TIMESTAMP(6)", 11), column("DATE", 7)));
+    }
+}
