@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::{files, mask_url_passwords, nearest};
+use crate::{files, mask_connection_string, nearest};
 
 /// The number of unknown keys for which a suggestion is computed.
 const MAX_SUGGESTIONS: usize = 100;
@@ -242,7 +242,7 @@ fn shown(value: &str) -> String {
     if value.is_empty() {
         return "empty".to_owned();
     }
-    let value = mask_url_passwords(value);
+    let value = mask_connection_string(value);
     let head: String = value.chars().take(LONGEST).collect();
     let dots = if head.len() < value.len() { "…" } else { "" };
     format!("{head:?}{dots}")

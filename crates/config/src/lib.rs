@@ -21,7 +21,9 @@ mod url_password;
 
 pub use config::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, patterns};
 pub use suggestion::nearest;
-pub use url_password::{mask_url_passwords, url_passwords};
+pub use url_password::{
+    is_connection_string, mask_connection_string, mask_url_passwords, url_passwords,
+};
 
 /// Builds an array of [`ConfigKey`]s from rows of the form `"name": type, default, importance;`.
 /// The name may also be a constant. A row's doc comment becomes the documentation that users see.

@@ -63,8 +63,8 @@ pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
 pub use finding::{Finding, Severity};
 pub use generation::{GENERATION_HEADER, Generation, GenerationMark};
 pub use highwater_config::{
-    Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files, keys, mask_url_passwords,
-    nearest, patterns, url_passwords,
+    Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files, is_connection_string, keys,
+    mask_connection_string, mask_url_passwords, nearest, patterns, url_passwords,
 };
 pub use highwater_data::{
     DataError, Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value, text,

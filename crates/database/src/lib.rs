@@ -2,24 +2,29 @@
 //! `highwater verify` share.
 //!
 //! ```
-//! use highwater_database::{Address, DatabaseUrl};
+//! use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 //!
 //! let url = DatabaseUrl::parse("jdbc:postgresql://db/shop?user=app&sslmode=require")?;
-//! let Address::Postgres(login) = Address::of(&url, &|_| None)? else { unreachable!() };
+//! let settings = ConnectionSettings::for_server(&url)?;
+//! let Address::Postgres(login) = Address::of(&settings)? else { unreachable!() };
 //! assert_eq!((login.port, login.database.as_str()), (5432, "shop"));
 //! # Ok::<(), String>(())
 //! ```
 
 mod address;
 mod engine;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 pub mod mysql;
 pub mod postgres;
 mod session;
+mod settings;
 mod text;
 mod url;
 
 pub use address::Address;
 pub use engine::{Engine, standard_literal};
 pub use session::{Cause, Error, ReadOnlySession, WritableSession};
+pub use settings::ConnectionSettings;
 pub use text::{Fields, TextRows, texts};
-pub use url::DatabaseUrl;
+pub use url::{DatabaseUrl, unwrapped_url, url_scheme};

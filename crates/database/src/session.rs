@@ -97,7 +97,8 @@ impl Error {
 }
 
 enum Link {
-    Postgres(postgres::Session),
+    /// A session, and the statement that sets its search path before each query.
+    Postgres(postgres::Session, String),
     MySql(Box<mysql::Connection>),
 }
 
@@ -163,7 +164,7 @@ impl ReadOnlySession {
     /// Returns the kind of database.
     pub const fn engine(&self) -> Engine {
         match self.link {
-            Link::Postgres(_) => Engine::Postgres,
+            Link::Postgres(..) => Engine::Postgres,
             Link::MySql(_) => Engine::MySql,
         }
     }
@@ -174,8 +175,9 @@ impl ReadOnlySession {
     /// If the statement fails or the connection breaks.
     pub async fn each(&mut self, sql: &str, take: &mut impl FnMut(Fields)) -> Result<(), Error> {
         let done = match &mut self.link {
-            Link::Postgres(session) => {
-                postgres_rows(session, self.mode, sql, self.timeout, take).await
+            Link::Postgres(session, set_path) => {
+                postgres_rows(session, self.mode, &format!("{set_path}{sql}"), self.timeout, take)
+                    .await
             }
             Link::MySql(link) => link.each(sql, take).await.map_err(Error::of_mysql),
         };
@@ -219,7 +221,7 @@ async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
     let connected =
         tokio::time::timeout(login.connect_timeout, postgres::Session::open(login)).await;
     match connected.map_err(|_| silent(login.connect_timeout))? {
-        Ok(session) => Ok(Link::Postgres(session)),
+        Ok(session) => Ok(Link::Postgres(session, postgres::set_search_path(&login.search_path))),
         Err(LoginError::Transport(error)) => Err(Error::of_connector(error)),
         Err(LoginError::Server(error)) => Err(Error::of_postgres(&error)),
     }

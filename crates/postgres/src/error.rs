@@ -2,6 +2,7 @@
 
 use highwater_connector::text::row_data;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+use highwater_database::postgres::LoginError;
 pub(crate) use highwater_database::postgres::connection;
 use highwater_database::standard_literal;
 
@@ -27,6 +28,8 @@ pub mod code {
     pub const CONFIG: &str = "PG_CONFIG";
     /// The server refuses the user or the password.
     pub const LOGIN: &str = "PG_LOGIN_REFUSED";
+    /// The address leads to a connection pooler.
+    pub const POOLER: &str = "PG_POOLER";
     /// The server refuses a statement.
     pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
     /// The server version is not supported.
@@ -153,6 +156,9 @@ pub(crate) mod sqlstate {
     pub(crate) const CHARACTER_NOT_IN_REPERTOIRE: &str = "22021";
     /// A value has a character that the database's encoding does not map to UTF-8.
     pub(crate) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
+    pub(crate) const SYNTAX_ERROR: &str = "42601";
+    pub(crate) const UNKNOWN_STATEMENT: &str = "26000";
+    pub(crate) const DUPLICATE_STATEMENT: &str = "42P05";
     pub(crate) const INTERNAL_ERROR: &str = "XX000";
     pub(crate) const TOO_MANY_CONNECTIONS: &str = "53300";
     pub(crate) const OBJECT_IN_USE: &str = "55006";
@@ -195,13 +201,41 @@ pub(crate) struct ServerError {
     pub(crate) message: String,
 }
 
+impl ServerError {
+    /// Returns true if the error comes from a connection pooler, or from a session that a pooler has
+    /// changed.
+    fn is_of_pooler(&self) -> bool {
+        // PgBouncer and Neon's proxy, RDS Proxy, and Supavisor.
+        const MARKS: [&str; 3] = ["unsupported startup parameter", "rds proxy", "tenant or user"];
+        let message = self.message.to_ascii_lowercase();
+        match self.sqlstate.as_str() {
+            // A pooler has opened an ordinary session instead of a replication session.
+            sqlstate::SYNTAX_ERROR => self.doing == "IDENTIFY_SYSTEM",
+            // A pooler has run two transactions in different sessions.
+            sqlstate::UNKNOWN_STATEMENT | sqlstate::DUPLICATE_STATEMENT => true,
+            _ => self.doing == "connecting" && MARKS.iter().any(|mark| message.contains(mark)),
+        }
+    }
+}
+
 impl From<ServerError> for ConnectorError {
     fn from(error: ServerError) -> Self {
+        let is_of_pooler = error.is_of_pooler();
         let ServerError { doing, sqlstate, message } = error;
         let what = format!("{doing}: {message} (SQLSTATE {sqlstate})");
         let stop =
             |code, kind, remedy: &str| Self::stop(code, kind, what.as_str(), remedy.to_owned());
         match sqlstate.as_str() {
+            _ if is_of_pooler => Self::stop(
+                code::POOLER,
+                ErrorKind::Configuration,
+                format!(
+                    "the address leads to a connection pooler, such as PgBouncer, which cannot carry \
+                     replication: {what}"
+                ),
+                "connect directly to the database: put its own host and port into the URL, or into \
+                 database.hostname and database.port",
+            ),
             sqlstate::INVALID_AUTHORIZATION | sqlstate::INVALID_PASSWORD => {
                 stop(code::LOGIN, ErrorKind::Source, LOGIN_REMEDY)
             }
@@ -256,6 +290,14 @@ impl From<ServerError> for ConnectorError {
                 ),
             ),
         }
+    }
+}
+
+/// Converts a failed login to a `ConnectorError`.
+pub(crate) fn from_login(error: LoginError) -> ConnectorError {
+    match error {
+        LoginError::Transport(error) => error,
+        LoginError::Server(error) => from_query("connecting", &error),
     }
 }
 

@@ -76,8 +76,8 @@ pub(crate) fn debezium() -> ConfigDef {
 
 fn own() -> Vec<ConfigKey> {
     Vec::from(keys! {
-        /// The target database: postgres://HOST:PORT/DATABASE or mysql://HOST:PORT/DATABASE, with or without
-        /// the prefix jdbc:. It takes the TLS parameters of highwater capture, and currentSchema.
+        /// The target database: postgres://HOST:PORT/DATABASE or mysql://HOST:PORT/DATABASE, in any form that
+        /// highwater capture accepts. The server reads no password, service or option file for it.
         "connection.url": String, None, High;
         /// Database user. Overrides the user in the URL.
         "connection.username": String, Some(""), High;

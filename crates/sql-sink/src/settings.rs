@@ -1,19 +1,11 @@
 //! Parses and validates the SQL sink's configuration.
 
 use highwater_connector::{Config, Problem};
-use highwater_database::{Address, DatabaseUrl};
+use highwater_database::postgres::SchemaChoice;
+use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 
 use crate::record::NameFormat;
 use crate::types::Engine;
-
-/// JDBC parameters that only tune the Java drivers.
-const DRIVER_PARAMETERS: [&str; 5] = [
-    "rewritebatchedinserts",
-    "rewritebatchedstatements",
-    "stringtype",
-    "tcpkeepalive",
-    "useserverprepstmts",
-];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteMode {
@@ -90,8 +82,8 @@ pub(crate) struct Settings {
     /// Whether a partition without a checkpoint starts at the group's offset, as in Debezium's sink.
     pub(crate) trusts_group: bool,
     pub(crate) address: Address,
-    /// PostgreSQL's `currentSchema`.
-    pub(crate) schema: Option<String>,
+    /// The PostgreSQL schemas that the URL names.
+    pub(crate) schema: Option<SchemaChoice>,
     pub(crate) write_mode: WriteMode,
     pub(crate) name_format: NameFormat,
     pub(crate) keeps_case: bool,
@@ -237,13 +229,11 @@ impl Settings {
 
 /// Builds the target's address from the configuration alone. The server's environment is ignored,
 /// so that a connector cannot use the server's credentials.
-fn address(config: &Config) -> Result<(Address, Option<String>), String> {
+fn address(config: &Config) -> Result<(Address, Option<SchemaChoice>), String> {
     let mut url = DatabaseUrl::parse(config.text("connection.url"))?;
-    url.parameters.retain(|(name, _)| !DRIVER_PARAMETERS.contains(&&*name.to_ascii_lowercase()));
     for (key, parameter) in [("connection.username", "user"), ("connection.password", "password")] {
         url.parameters.extend(config.given(key).map(|it| (parameter.to_owned(), it.to_owned())));
     }
-    let schema = url.parameters.iter().find(|(name, _)| name == "currentSchema");
-    let schema = schema.map(|(_, schema)| schema.clone());
-    Ok((Address::of(&url, &|_| None)?, schema))
+    let settings = ConnectionSettings::for_server(&url)?;
+    Ok((Address::of(&settings)?, settings.schemas))
 }

@@ -13,8 +13,9 @@ use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
+use super::connection::Transport;
 use super::error::{Result, code, connection};
 use super::reader::{Reader, lossy};
 use super::{ClientError, Connection, Flavor};
@@ -109,6 +110,7 @@ struct Exchange<'a> {
     password: &'a str,
     nonce: &'a [u8],
     is_encrypted: bool,
+    is_socket: bool,
 }
 
 impl Context for Exchange<'_> {
@@ -117,7 +119,7 @@ impl Context for Exchange<'_> {
     }
 
     fn is_ipc_transport(&self) -> bool {
-        false
+        self.is_socket
     }
 
     fn is_tls_transport(&self) -> bool {
@@ -134,9 +136,14 @@ impl Context for Exchange<'_> {
 }
 
 impl Login {
-    /// Returns `HOST:PORT`.
+    /// Returns `HOST:PORT`, or the path of the Unix socket.
     pub fn address(&self) -> String {
-        format!("{}:{}", self.host, self.port)
+        if self.is_socket() { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
+    }
+
+    /// Returns true if `host` is the path of a Unix socket.
+    fn is_socket(&self) -> bool {
+        self.host.starts_with('/')
     }
 
     /// Opens a connection.
@@ -169,18 +176,25 @@ impl Login {
         Ok(opened)
     }
 
-    async fn open(&self) -> Result<Connection> {
-        let address = self.address();
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await;
-        let socket =
-            socket.map_err(|error| connection(format!("cannot connect to {address}: {error}")))?;
+    async fn transport(&self) -> std::io::Result<Box<dyn Transport>> {
+        if self.is_socket() {
+            return Ok(Box::new(UnixStream::connect(&self.host).await?));
+        }
+        let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
         // Both only speed things up.
         let _ = socket.set_nodelay(true);
         let probes = TcpKeepalive::new().with_time(Duration::from_secs(30));
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&probes.with_interval(Duration::from_secs(10)));
+        Ok(Box::new(socket))
+    }
+
+    async fn open(&self) -> Result<Connection> {
+        let address = self.address();
+        let unreachable = |error| connection(format!("cannot connect to {address}: {error}"));
+        let stream = self.transport().await.map_err(unreachable)?;
         let mut opened = Connection {
-            stream: Box::new(socket),
+            stream,
             buffer: BytesMut::new(),
             sequence: 0,
             unfinished: None,
@@ -199,7 +213,10 @@ impl Login {
         let mut capabilities =
             CAPABILITIES & (greeting.capabilities() | CapabilityFlags::CLIENT_LONG_PASSWORD);
         let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
-        if has_tls && self.ssl_mode > SslMode::Disabled {
+        // As in the mysql client, a Unix socket is encrypted only if the mode requires it.
+        let is_wanted =
+            self.ssl_mode > if self.is_socket() { SslMode::Preferred } else { SslMode::Disabled };
+        if has_tls && is_wanted {
             capabilities |= CapabilityFlags::CLIENT_SSL;
             self.encrypt(&mut opened, capabilities).await?;
         } else if self.ssl_mode > SslMode::Preferred {
@@ -219,7 +236,8 @@ impl Login {
         };
         let connector =
             TlsConnector::from(Arc::new(config.map_err(|what| tls_error(what, files))?));
-        let name = ServerName::try_from(self.host.clone()).map_err(|_| {
+        let host = if self.is_socket() { "localhost" } else { &self.host };
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             tls_error(format!("{} is not a valid name for TLS", self.host), "fix database.hostname")
         })?;
         opened
@@ -259,7 +277,8 @@ impl Login {
         let mut nonce = greeting.nonce();
         let (mut challenge, mut method) = (nonce.clone(), plugin.init().ok());
         for round in 0..8 {
-            let exchange = Exchange { password, nonce: &nonce, is_encrypted };
+            let exchange =
+                Exchange { password, nonce: &nonce, is_encrypted, is_socket: self.is_socket() };
             let response = method.as_mut().and_then(|it| it.run(exchange, &challenge).ok());
             let response = response.ok_or_else(|| self.unsupported(&plugin))?;
             if round == 0 {
@@ -287,7 +306,7 @@ impl Login {
                     let size = if plugin == AuthPlugin::Ed25519 { 32 } else { 20 };
                     nonce = reader.0.iter().copied().take(size).collect();
                     let is_safe = match plugin {
-                        AuthPlugin::MysqlClearPassword => is_encrypted,
+                        AuthPlugin::MysqlClearPassword => is_encrypted || self.is_socket(),
                         _ => plugin != AuthPlugin::MysqlOldPassword && !nonce.is_empty(),
                     };
                     (challenge, method) = (nonce.clone(), plugin.init().ok().filter(|_| is_safe));

@@ -6,6 +6,7 @@
 mod connection;
 mod error;
 mod login;
+pub(crate) mod option_file;
 pub mod reader;
 mod rows;
 mod url;
@@ -13,7 +14,8 @@ mod url;
 pub use connection::{ClientError, Connection, Row, fields};
 pub use error::{code, connection};
 pub use login::{Login, SslMode, client_tls};
-pub use url::url_keys;
+pub(crate) use url::resolve;
+pub use url::with_key_file;
 
 /// The kind of server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,65 +1,266 @@
-//! Reads a URL in the formats of MySQL's drivers.
+//! Resolves a MySQL or MariaDB URL as the `mysql` client does. A setting comes from the URL, or else
+//! from the option file, the environment or a default, in that order.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use crate::DatabaseUrl;
+use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
-/// Parameters that drivers and hosting providers add, and that do not concern a connector.
-const IGNORED: [&str; 8] = [
-    "allowpublickeyretrieval",
-    "charset",
-    "characterencoding",
-    "connectiontimezone",
-    "parsetime",
-    "reconnect",
-    "servertimezone",
-    "useunicode",
-];
+use super::{SslMode, option_file};
+use crate::settings::{Client, connector_keys, needs_client};
+use crate::url::parameters::{cannot_obey, flag, ignore, normalized};
+use crate::url::port_number;
+use crate::{ConnectionSettings, DatabaseUrl, Engine};
 
-/// Converts a URL to the connection settings of the MySQL source connector. If the URL has no
-/// password, `MYSQL_PWD` is used, as in the `mysql` client.
-///
-/// # Errors
-/// If a parameter is unknown, or the user or the database is missing.
-pub fn url_keys(
+/// Connection settings under the names that [`meaning`] returns.
+type Parameters = BTreeMap<&'static str, String>;
+
+/// Returns the setting that a driver's parameter stands for, given its normalized name.
+fn meaning(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "host" | "server" | "datasource" => "host",
+        "port" => "port",
+        "socket" | "unixsocket" | "socketpath" | "localsocket" => "socket",
+        "protocol" => "protocol",
+        "user" | "username" | "userid" | "uid" => "user",
+        "password" | "passwd" | "pwd" => "password",
+        "database" | "dbname" | "db" => "database",
+        "schema" | "currentschema" => "schema",
+        "readdefaultfile" | "defaultsfile" | "defaultsextrafile" | "optionfiles" => "option file",
+        "sslmode" => "ssl-mode",
+        "ssl" | "usessl" | "tls" => "ssl",
+        "skipssl" | "disablessl" | "ssldisabled" => "skip-ssl",
+        "requiressl" => "require-ssl",
+        "verifyservercertificate" | "sslverifycert" => "verify-ca",
+        "sslverifyservercert" | "sslverifyidentity" | "sslcheckhostname" => "verify-identity",
+        "sslaccept" => "sslaccept",
+        "sslca" | "serversslcert" => "ssl-ca",
+        "sslcert" => "ssl-cert",
+        "sslkey" => "ssl-key",
+        "tlsversion" | "tlsversions" | "enabledtlsprotocols" | "enabledsslprotocolsuites" => {
+            "tls-version"
+        }
+        "initcommand" => "init-command",
+        "sslcapath" => "ssl-capath",
+        "sslcrl" | "sslcrlpath" => "ssl-crl",
+        "sslcipher" | "tlsciphersuites" => "ssl-cipher",
+        "sslfp" | "sslfplist" => "ssl-fp",
+        _ => return None,
+    })
+}
+
+/// Resolves a URL. Without a `client`, only the URL counts.
+pub(crate) fn resolve(
     url: &DatabaseUrl,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<BTreeMap<String, String>, String> {
-    let or = |value: &str, default: &str| if value.is_empty() { default } else { value }.to_owned();
-    let mut parts = vec![
-        ("hostname", or(&url.host, "localhost")),
-        ("port", or(&url.port, "3306")),
-        ("user", url.user.clone()),
-        ("password", or(&url.password, &environment("MYSQL_PWD").unwrap_or_default())),
+    client: Option<Client<'_>>,
+) -> Result<ConnectionSettings, String> {
+    let (mut all, mut warnings) = (of_url(url)?, Vec::new());
+    if let Some(client) = client {
+        add_client_defaults(&mut all, client, &mut warnings)?;
+    } else if all.contains_key("option file") {
+        return Err(needs_client("the name of an option file"));
+    }
+    all.retain(|_, value| !value.is_empty());
+    check(&all)?;
+    let text = |name: &str| all.get(name).cloned().unwrap_or_default();
+    let user = all.get("user").cloned().or_else(|| client?.user()).ok_or("it has no user")?;
+    let database = all.get("database").ok_or("it has no database name")?.clone();
+    let host = all.get("host").map_or("localhost", String::as_str);
+    let socket = all.get("socket").filter(|_| !text("protocol").eq_ignore_ascii_case("tcp"));
+    if socket.is_some_and(|path| !path.starts_with('/')) {
+        return Err("its socket is not an absolute path".to_owned());
+    }
+    let port = all.get("port").map_or(Ok(3306), |port| port_number(port))?;
+    let [mut authority, mut certificate, key] = ["ssl-ca", "ssl-cert", "ssl-key"].map(text);
+    // Prisma calls the server's CA file sslcert.
+    if all.contains_key("sslaccept") && authority.is_empty() && key.is_empty() {
+        authority = std::mem::take(&mut certificate);
+    }
+    if certificate.is_empty() && !key.is_empty() {
+        return Err("it has ssl-key without ssl-cert".to_owned());
+    }
+    let keys = connector_keys([
+        ("hostname", socket.map_or(host, String::as_str).to_owned()),
+        ("port", port.to_string()),
+        ("user", user),
+        ("password", text("password")),
+        ("ssl.mode", ssl_mode(&all)?),
+        ("ssl.truststore", authority),
+        ("ssl.keystore", certificate),
+        ("ssl.key", key),
+    ]);
+    let engine = Engine::MySql;
+    Ok(ConnectionSettings {
+        engine,
+        keys,
+        database,
+        schemas: None,
+        suggests_pooler: false,
+        warnings,
+    })
+}
+
+/// Returns the parts and parameters of a URL. The last value of a parameter counts.
+fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
+    let DatabaseUrl { host, port, user, password, database, .. } = url;
+    let parts = [
+        ("host", host),
+        ("port", port),
+        ("user", user),
+        ("password", password),
+        ("database", database),
     ];
-    for (name, value) in &url.parameters {
-        let name_only = name.to_ascii_lowercase().replace(['-', '_'], "");
-        parts.push(match (name_only.as_str(), value.to_ascii_lowercase()) {
-            (name, _) if IGNORED.contains(&name) => continue,
-            ("user", _) => ("user", value.clone()),
-            ("password", _) => ("password", value.clone()),
-            ("sslca", _) => ("ssl.truststore", value.clone()),
-            ("sslmode", mode) => ("ssl.mode", mode),
-            ("ssl" | "usessl" | "tls", flag) if flag == "true" => {
-                ("ssl.mode", "required".to_owned())
-            }
-            ("ssl" | "usessl" | "tls", flag) if flag == "false" => {
-                ("ssl.mode", "disabled".to_owned())
-            }
-            _ => {
-                return Err(format!(
-                    "it has {}; supported are user, password, ssl-mode and ssl-ca",
-                    url.unknown(name)
-                ));
-            }
-        });
-    }
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    let keys: BTreeMap<_, _> =
-        given.map(|(key, value)| (format!("database.{key}"), value)).collect();
-    match [keys.contains_key("database.user"), !url.database.is_empty()] {
-        [false, _] => Err("it has no user".to_owned()),
-        [_, false] => Err("it has no database name".to_owned()),
-        _ => Ok(keys),
+    let mut all: Parameters = given.map(|(name, value)| (name, value.clone())).collect();
+    for (name, value) in &url.parameters {
+        match meaning(&normalized(name)) {
+            Some(_) if value.is_empty() => {}
+            // Prisma's manual puts a socket's path in parentheses.
+            Some("socket") => drop(all.insert("socket", value.trim_matches(['(', ')']).to_owned())),
+            Some(setting) => drop(all.insert(setting, value.clone())),
+            // Without a CA file or a verifying mode, the certificate is not verified.
+            None if normalized(name) == "trustservercertificate" && flag(value) == Some(true) => {}
+            None => ignore(url, name)?,
+        }
     }
+    // In MySQL, a schema is a database.
+    if let Some(schema) = all.remove("schema")
+        && *all.entry("database").or_insert_with(|| schema.clone()) != schema
+        && schema != "public"
+    {
+        return Err("its schema differs from its database; in MySQL they are the same".to_owned());
+    }
+    Ok(all)
+}
+
+/// Adds the settings of the option file and of the environment that `all` lacks.
+fn add_client_defaults(
+    all: &mut Parameters,
+    client: Client<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<(), String> {
+    let named = all.get("option file").map(highwater_connector::files::expand_home);
+    if let Some(missing) = named.as_ref().filter(|file| !file.is_file()) {
+        return Err(format!("the option file {} does not exist", missing.display()));
+    }
+    let file: Option<PathBuf> = named.or_else(|| client.home_file(".my.cnf"));
+    let mut defaults = Parameters::new();
+    for (name, value) in
+        file.map(|file| option_file::read(client, file, warnings)).unwrap_or_default()
+    {
+        match (meaning(&normalized(&name)), value) {
+            // The other options configure the interactive client.
+            (None | Some("init-command"), _) => {}
+            // This switch asks for a prompt.
+            (Some("password"), None) => drop(defaults.remove("password")),
+            (Some(setting), value) => {
+                drop(defaults.insert(setting, value.unwrap_or("true".into())))
+            }
+        }
+    }
+    // MYSQL_PWD is more likely to be right than the password of another user.
+    let is_other_user =
+        all.get("user").zip(defaults.get("user")).is_some_and(|(own, other)| own != other);
+    if is_other_user && client.variable("MYSQL_PWD").is_some() {
+        defaults.remove("password");
+    }
+    for (name, variable) in [
+        ("password", "MYSQL_PWD"),
+        ("host", "MYSQL_HOST"),
+        ("port", "MYSQL_TCP_PORT"),
+        ("socket", "MYSQL_UNIX_PORT"),
+    ] {
+        if let Some(value) = client.variable(variable) {
+            defaults.entry(name).or_insert(value);
+        }
+    }
+    // A default socket applies only to localhost, and a port in the URL selects TCP.
+    let host = all.get("host").or(defaults.get("host"));
+    if host.is_some_and(|host| host != "localhost") || all.contains_key("port") {
+        defaults.remove("socket");
+    }
+    if all.contains_key("socket") {
+        defaults.remove("protocol");
+    }
+    const MODES: [&str; 7] =
+        ["ssl-mode", "ssl", "skip-ssl", "require-ssl", "verify-ca", "verify-identity", "sslaccept"];
+    if MODES.iter().any(|name| all.contains_key(name)) {
+        defaults.retain(|name, _| !["ssl-mode", "ssl", "skip-ssl"].contains(name));
+    }
+    for (name, value) in defaults {
+        all.entry(name).or_insert(value);
+    }
+    Ok(())
+}
+
+/// Rejects the settings that Highwater does not implement.
+fn check(all: &Parameters) -> Result<(), String> {
+    for (&name, value) in all {
+        let value = value.to_ascii_lowercase();
+        let is_obeyed = match name {
+            "ssl-capath" | "ssl-crl" | "ssl-cipher" | "ssl-fp" => false,
+            // Highwater offers TLS 1.2 and 1.3.
+            "tls-version" => value.contains("1.2"),
+            // Highwater's own session settings replace these.
+            "init-command" => {
+                value.starts_with("set ") && !value.contains(';') && !value.contains("role")
+            }
+            "sslaccept" => matches!(value.as_str(), "strict" | "accept_invalid_certs"),
+            "skip-ssl" | "require-ssl" | "verify-ca" | "verify-identity" => flag(&value).is_some(),
+            _ => true,
+        };
+        if !is_obeyed {
+            return Err(cannot_obey(name));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the value of `database.ssl.mode`, or an empty string for the default. An explicit mode
+/// overrides the switches of older drivers.
+fn ssl_mode(all: &Parameters) -> Result<String, String> {
+    let text = |name: &str| all.get(name).map(|it| it.to_ascii_lowercase()).unwrap_or_default();
+    let is_on = |name: &str| flag(&text(name)) == Some(true);
+    let explicit = text("ssl-mode");
+    if SslMode::NAMES.contains(&explicit.as_str()) {
+        return Ok(explicit);
+    }
+    let switch = text("ssl").replace(' ', "");
+    let mode = match (
+        normalized(explicit.trim_start_matches("mysqlsslmode.")).as_str(),
+        switch.as_str(),
+    ) {
+        ("none" | "disabled", _) => "disabled",
+        ("prefer" | "preferred", _) => "preferred",
+        ("require" | "required", _) => "required",
+        ("verifyca", _) => "verify_ca",
+        ("verifyfull" | "verifyidentity", _) => "verify_identity",
+        ("", _) if is_on("skip-ssl") || flag(&switch) == Some(false) => "disabled",
+        ("", _) if is_on("verify-identity") || text("sslaccept") == "strict" => "verify_identity",
+        ("", r#"{"rejectunauthorized":true}"#) => "verify_identity",
+        ("", "skip-verify" | r#"{"rejectunauthorized":false}"#) => "required",
+        ("", "preferred") => "preferred",
+        ("", other) if !other.is_empty() && flag(other).is_none() => {
+            return Err(cannot_obey("ssl"));
+        }
+        ("", _) if is_on("verify-ca") => "verify_ca",
+        // As in the mysql client, a CA file turns verification on.
+        ("", _) if all.contains_key("ssl-ca") && !all.contains_key("verify-ca") => "verify_ca",
+        ("", _) if is_on("ssl") || is_on("require-ssl") || all.contains_key("sslaccept") => {
+            "required"
+        }
+        ("", _) if all.contains_key("ssl-ca") => "preferred",
+        ("", _) => "",
+        _ => return Err(format!("its TLS mode is not one of {}", SslMode::NAMES.join(", "))),
+    };
+    Ok(mode.to_owned())
+}
+
+/// Returns TLS settings that read the client's private key from the file `key`, if it is given,
+/// instead of the certificate's file.
+pub fn with_key_file(mut tls: ClientTls, key: Option<&str>) -> ClientTls {
+    if let (Some((_, own)), Some(path)) = (&mut tls.identity, key) {
+        *own = Pem { setting: "database.ssl.key", place: PemPlace::File(path.into()) };
+    }
+    tls
 }

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use highwater_connector::ConnectorError;
 use tokio_postgres::Client;
-use tokio_postgres::config::{SslMode, SslNegotiation};
+use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
-use super::tls::Tls;
+use super::hosts::HostList;
+use super::options::Options;
+use super::tls::{ChannelBindingMode, Tls, binding_unavailable};
 use super::transport::{Established, Transport};
 
 /// The settings of a connection.
@@ -14,6 +16,8 @@ use super::transport::{Established, Transport};
 pub struct Login {
     /// Host name, or the folder of a Unix socket.
     pub host: String,
+    /// The IP address to connect to. If it is empty, the host name is resolved.
+    pub address: String,
     /// Port.
     pub port: u16,
     /// User.
@@ -28,6 +32,12 @@ pub struct Login {
     pub answer_timeout: Duration,
     /// The TLS mode and files.
     pub tls: Tls,
+    /// All servers that may be used. `host`, `address` and `port` describe one of them.
+    pub hosts: HostList,
+    /// The user's startup options, without those that would change Highwater's session settings.
+    pub options: String,
+    /// The `search_path` of a [`ReadOnlySession`](crate::ReadOnlySession). Empty: the server's.
+    pub search_path: String,
 }
 
 impl std::fmt::Debug for Login {
@@ -50,7 +60,36 @@ pub enum LoginError {
 }
 
 impl Login {
-    /// Opens an ordinary connection with these session settings. The caller applies the timeouts.
+    /// Builds a login from the keys of the source connector. `text` returns the value of a key such
+    /// as `database.hostname`, or an empty string.
+    ///
+    /// # Errors
+    /// Returns a message that names the inconsistent keys.
+    pub fn new(
+        text: &dyn Fn(&str) -> String,
+        connect_timeout: Duration,
+        answer_timeout: Duration,
+    ) -> Result<Self, String> {
+        let hosts = HostList::new(text)?;
+        let first = hosts.all().first().cloned().unwrap_or_default();
+        Ok(Self {
+            host: first.name,
+            address: first.address,
+            port: first.port,
+            user: text("database.user"),
+            password: text("database.password"),
+            database: text("database.dbname"),
+            connect_timeout,
+            answer_timeout,
+            tls: Tls::new(text)?,
+            hosts,
+            options: Options::parse(&text("database.options")).forwarded,
+            search_path: String::new(),
+        })
+    }
+
+    /// Opens an ordinary connection to `host` with these session settings. The caller applies the
+    /// timeouts.
     ///
     /// # Errors
     /// If the server is unreachable or rejects the login.
@@ -68,12 +107,27 @@ impl Login {
             .ssl_mode(mode)
             .ssl_negotiation(SslNegotiation::Direct);
         // A connection pooler may reject any startup options.
-        if !settings.is_empty() {
-            config.options(settings.iter().map(option).collect::<Vec<_>>().join(" "));
+        let given = Some(self.options.clone()).filter(|options| !options.is_empty());
+        // The last setting of a name counts.
+        let options: Vec<_> = given.into_iter().chain(settings.iter().map(option)).collect();
+        if !options.is_empty() {
+            config.options(options.join(" "));
+        }
+        if self.tls.channel_binding == ChannelBindingMode::Require {
+            config.channel_binding(ChannelBinding::Require);
         }
         if !self.password.is_empty() {
             config.password(&self.password);
         }
-        config.connect_raw(transport, Established).await.map_err(LoginError::Server)
+        config.connect_raw(transport, Established).await.map_err(|error| {
+            // The client library has no kind for this error.
+            let cause = std::error::Error::source(&error).map(ToString::to_string);
+            match cause.as_deref() {
+                Some("server did not use channel binding") => {
+                    LoginError::Transport(binding_unavailable(&self.host))
+                }
+                _ => LoginError::Server(error),
+            }
+        })
     }
 }

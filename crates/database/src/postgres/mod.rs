@@ -2,15 +2,24 @@
 
 mod channel_binding;
 mod error;
+mod hosts;
 mod login;
+pub(crate) mod options;
+mod parameters;
+pub(crate) mod password_file;
+mod schemas;
+pub(crate) mod service_file;
 mod session;
 mod tls;
 mod transport;
 mod url;
 
 pub use error::{code, connection};
+pub use hosts::{Host, HostList, SESSION_ATTRIBUTES};
 pub use login::{Login, LoginError, Socket};
+pub(crate) use schemas::set_search_path;
+pub use schemas::{SchemaChoice, SchemaParameter};
 pub use session::Session;
-pub use tls::{SslMode, Tls, tls_error};
+pub use tls::{ChannelBindingMode, SslMode, Tls, binding_unavailable, tls_error};
 pub use transport::{Transport, tls_cause};
-pub use url::url_keys;
+pub(crate) use url::resolve;

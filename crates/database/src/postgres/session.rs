@@ -23,12 +23,13 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Logs in without startup options, which a connection pooler may reject.
+    /// Logs in to the first suitable host. Only the URL's own startup options are sent, because a
+    /// connection pooler may reject any.
     ///
     /// # Errors
     /// If the server is unreachable or rejects the login.
     pub async fn open(login: &Login) -> Result<Self, LoginError> {
-        let (client, socket) = login.connect(&[]).await?;
+        let (client, socket) = login.find_host().await?.connect(&[]).await?;
         Ok(Self { client, socket: tokio::spawn(socket.map(drop)) })
     }
 

@@ -13,6 +13,9 @@ use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
 use super::code;
 
+/// The value of `sslrootcert` that selects the operating system's root certificates.
+pub(super) const SYSTEM_ROOTS: &str = "system";
+
 /// The encryption and server verification that a connection requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SslMode {
@@ -52,32 +55,67 @@ impl SslMode {
     }
 }
 
+/// The use of SCRAM channel binding, which proves that the TLS connection ends at the server that
+/// knows the password.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ChannelBindingMode {
+    /// Never used.
+    Disable,
+    /// Used if the server offers it.
+    #[default]
+    Prefer,
+    /// A login without it fails.
+    Require,
+}
+
+impl ChannelBindingMode {
+    /// The values of `database.channel.binding`.
+    pub const NAMES: [&'static str; 3] = ["disable", "prefer", "require"];
+}
+
 /// The TLS mode and the paths of its files. An unset path is empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tls {
     /// The value of `database.sslmode`.
     pub mode: SslMode,
-    /// Root certificates, PEM.
+    /// Root certificates, PEM. If the path is `system` or empty, `verify-full` uses those of the
+    /// operating system.
     pub root: String,
     /// The client certificate and its intermediate certificates, PEM.
     pub certificate: String,
     /// The private key of the client certificate, PEM or PKCS#8 DER.
     pub key: String,
+    /// The value of `database.channel.binding`.
+    pub channel_binding: ChannelBindingMode,
 }
 
 impl Tls {
-    /// Returns a message if the settings are inconsistent.
-    pub fn problem(&self) -> Option<String> {
-        let verifies = matches!(self.mode, SslMode::VerifyCa | SslMode::VerifyFull);
-        if verifies && self.root.is_empty() {
-            return Some(
-                "database.sslmode requires certificate verification, but database.sslrootcert is not set; for \
-                 public CAs the file is often /etc/ssl/certs/ca-certificates.crt"
-                    .to_owned(),
-            );
-        }
-        (self.certificate.is_empty() != self.key.is_empty())
-            .then(|| "database.sslcert and database.sslkey must be set together".to_owned())
+    /// Builds the settings from the keys of the source connector, whose values `text` returns.
+    pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
+        let mode = text("database.sslmode");
+        let tls = Self {
+            mode: if mode.is_empty() { SslMode::Prefer } else { SslMode::of(&mode) },
+            root: text("database.sslrootcert"),
+            certificate: text("database.sslcert"),
+            key: text("database.sslkey"),
+            channel_binding: match text("database.channel.binding").as_str() {
+                "disable" => ChannelBindingMode::Disable,
+                "require" => ChannelBindingMode::Require,
+                _ => ChannelBindingMode::Prefer,
+            },
+        };
+        // Anyone can get a certificate from a public CA, so only the host name identifies the server.
+        let problem = if tls.root == SYSTEM_ROOTS && tls.mode != SslMode::VerifyFull {
+            "database.sslrootcert=system requires database.sslmode=verify-full"
+        } else if tls.root.is_empty() && tls.mode == SslMode::VerifyCa {
+            "database.sslmode is verify-ca, but database.sslrootcert is not set; to trust the \
+             system's CAs, use verify-full"
+        } else if tls.certificate.is_empty() != tls.key.is_empty() {
+            "database.sslcert and database.sslkey must be set together"
+        } else {
+            return Ok(tls);
+        };
+        Err(problem.to_owned())
     }
 
     /// Reads the files and builds the client configuration.
@@ -106,6 +144,12 @@ impl Tls {
             SslMode::Require if !self.root.is_empty() => Verification::Chain,
             _ => return Ok(Verification::None),
         };
+        if self.root.is_empty() || self.root == SYSTEM_ROOTS {
+            let roots = tokio::task::spawn_blocking(tls::system_roots).await.ok();
+            return roots.filter(|roots| !roots.is_empty()).map(verify).ok_or_else(|| {
+                unusable("the system has no CA certificates; set database.sslrootcert".to_owned())
+            });
+        }
         let mut roots = RootCertStore::empty();
         for certificate in certificates("database.sslrootcert", &self.root).await? {
             roots.add(certificate).map_err(|error| {
@@ -176,10 +220,21 @@ pub fn tls_error(host: &str, error: &Error) -> ConnectorError {
     }
 }
 
+/// Returns the error for a login that requires channel binding from a server that does not offer it.
+pub fn binding_unavailable(host: &str) -> ConnectorError {
+    refused(
+        code::TLS_HANDSHAKE,
+        format!("channel binding is required, but server {host} does not offer it"),
+        "connect with TLS as a user with a SCRAM-SHA-256 password, or set database.channel.binding=prefer \
+         (channel_binding=prefer in a URL)",
+    )
+}
+
 fn certificate(host: &str, why: &CertificateError) -> ConnectorError {
     let (what, remedy) = match why {
         CertificateError::UnknownIssuer => (
-            "is not signed by a CA in database.sslrootcert".to_owned(),
+            "is not signed by a CA in database.sslrootcert or, without that file, by a CA of the system"
+                .to_owned(),
             "add the certificate of the CA that signed the server certificate to the database.sslrootcert file",
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => (

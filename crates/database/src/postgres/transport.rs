@@ -22,7 +22,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::channel_binding::server_end_point;
-use super::tls::{SslMode, tls_error};
+use super::tls::{ChannelBindingMode, SslMode, binding_unavailable, tls_error};
 use super::{Login, code, connection};
 
 /// The idle time before TCP keepalive probes start. The probes distinguish an unreachable server
@@ -67,8 +67,17 @@ impl Transport {
     /// # Errors
     /// When the server is unreachable, or the required TLS cannot be established.
     pub async fn open(login: &Login) -> Result<Self, ConnectorError> {
+        let transport = Self::negotiate(login).await?;
+        match (login.tls.channel_binding, &transport.binding) {
+            (ChannelBindingMode::Require, None) => Err(binding_unavailable(&login.host)),
+            (ChannelBindingMode::Disable, _) => Ok(Self { binding: None, ..transport }),
+            _ => Ok(transport),
+        }
+    }
+
+    async fn negotiate(login: &Login) -> Result<Self, ConnectorError> {
         let unreachable = |error| connection(format!("{login:?} cannot be reached: {error}"));
-        if login.host.starts_with('/') {
+        if login.host.starts_with('/') && login.address.is_empty() {
             // As in libpq, TLS is not used on a Unix socket, which cannot be intercepted.
             let path = format!("{}/.s.PGSQL.{}", login.host, login.port);
             return Ok(Self::plain(UnixStream::connect(path).await.map_err(unreachable)?));
@@ -132,7 +141,8 @@ impl Transport {
 }
 
 async fn tcp(login: &Login) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((login.host.as_str(), login.port)).await?;
+    let host = if login.address.is_empty() { &login.host } else { &login.address };
+    let stream = TcpStream::connect((host.as_str(), login.port)).await?;
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     if stream.peer_addr()?.ip().is_loopback() {
@@ -241,7 +251,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::postgres::tls::Tls;
+    use crate::{Address, ConnectionSettings, DatabaseUrl};
 
     /// Logs in to a fake server, and returns the bytes that the server received and the login
     /// error.
@@ -250,16 +260,9 @@ mod tests {
     /// cleartext password.
     async fn log_in(answer: u8) -> (String, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let login = Login {
-            host: "127.0.0.1".to_owned(),
-            port: listener.local_addr().unwrap().port(),
-            user: "user".to_owned(),
-            password: "secret".to_owned(),
-            database: "shop".to_owned(),
-            connect_timeout: Duration::MAX,
-            answer_timeout: Duration::MAX,
-            tls: Tls { mode: SslMode::Prefer, ..Tls::default() },
-        };
+        let url = format!("postgres://user:secret@{}/shop", listener.local_addr().unwrap());
+        let settings = ConnectionSettings::for_server(&DatabaseUrl::parse(&url).unwrap()).unwrap();
+        let Ok(Address::Postgres(login)) = Address::of(&settings) else { panic!("another engine") };
         let server = tokio::spawn(async move {
             let mut socket = listener.accept().await.unwrap().0;
             socket.read_u64().await.unwrap();

@@ -1,62 +1,262 @@
-//! Reads a URL in libpq's format.
+//! Resolves a PostgreSQL URL as libpq does. A parameter comes from the URL, or else from the
+//! service file, the environment or a default, in that order.
 
-use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 
-use crate::DatabaseUrl;
+use super::hosts::{Host, name_and_port};
+use super::options::Options;
+use super::parameters::{self, KNOWN, Parameters};
+use super::{SchemaChoice, SchemaParameter, password_file, service_file};
+use crate::settings::{Client, connector_keys, needs_client};
+use crate::url::port_number;
+use crate::{ConnectionSettings, DatabaseUrl, Engine};
 
-/// Parameters that clients and hosting providers add, and that do not concern a connector.
-const IGNORED: [&str; 5] =
-    ["application_name", "ApplicationName", "schema", "currentSchema", "channel_binding"];
+/// The folders in which builds of libpq look for the server's socket.
+const SOCKET_FOLDERS: [&str; 3] = ["/var/run/postgresql", "/run/postgresql", "/tmp"];
 
-/// Converts a URL to the connection settings of the PostgreSQL source connector. As in libpq,
-/// environment variables supply the parts that the URL omits.
+/// The folders in which builds of libpq look for the system's service file.
+const SYSTEM_FOLDERS: [&str; 3] = ["/etc/postgresql-common", "/etc/sysconfig/pgsql", "/etc"];
+
+/// The longest connection timeout that the source connector accepts.
+const MAX_TIMEOUT_SECONDS: i64 = 600;
+
+/// Resolves a URL. Without a `client`, only the URL counts.
+pub(crate) fn resolve(
+    url: &DatabaseUrl,
+    client: Option<Client<'_>>,
+) -> Result<ConnectionSettings, String> {
+    let mut all = parameters::of_url(url)?;
+    if let Some(client) = client {
+        add_client_defaults(&mut all, client)?;
+    } else if let Some(name) = ["service", "passfile"].into_iter().find(|it| all.contains_key(it)) {
+        return Err(needs_client(name));
+    }
+    all.retain(|_, value| !value.is_empty());
+    parameters::check(&all)?;
+    let text = |name: &str| all.get(name).cloned().unwrap_or_default();
+    let user = all.get("user").cloned().or_else(|| client?.user()).ok_or("it has no user")?;
+    let database = all.get("dbname").unwrap_or(&user).clone();
+    let (mut hosts, mut warnings) = (hosts(&all)?, Vec::new());
+    let mut password = text("password");
+    if let Some(client) = client.filter(|_| password.is_empty()) {
+        let file = all.get("passfile").map(PathBuf::from).or_else(|| client.home_file(".pgpass"));
+        let lines = file.map_or(Ok(String::new()), |file| private_text(client, &file));
+        let lines = lines.map_err(|warning| warnings.push(warning)).unwrap_or_default();
+        password = stored_password(&lines, &hosts, &database, &user)?;
+    }
+    // The operating system's user without a password logs in through the local socket.
+    let is_local = ["host", "hostaddr", "user"].iter().all(|name| !all.contains_key(name));
+    if let ([host], true) = (&mut hosts[..], is_local && password.is_empty()) {
+        let has_socket =
+            |folder: &&str| Path::new(&format!("{folder}/.s.PGSQL.{}", host.port)).exists();
+        host.name = SOCKET_FOLDERS.into_iter().find(has_socket).unwrap_or("localhost").to_owned();
+    }
+    let options = Options::parse(&text("options"));
+    warnings.extend(options.dropped.iter().map(|name| {
+        format!("{name} in options is ignored, because Highwater sets it for its own sessions")
+    }));
+    let seconds = text("connect_timeout").trim().parse::<i64>().ok();
+    let seconds =
+        seconds.map(|it| if it > 0 { it.min(MAX_TIMEOUT_SECONDS) } else { MAX_TIMEOUT_SECONDS });
+    let mut keys = connector_keys(tls_parts(&all, client, !password.is_empty())?);
+    keys.extend(connector_keys(host_parts(&hosts)));
+    keys.extend(connector_keys([
+        ("user", user),
+        ("password", password),
+        ("dbname", database.clone()),
+        ("options", options.forwarded),
+        ("target.session.attrs", parameters::session_attributes(&all)?.to_owned()),
+        ("connect.timeout.ms", seconds.map(|it| (it * 1000).to_string()).unwrap_or_default()),
+    ]));
+    Ok(ConnectionSettings {
+        engine: Engine::Postgres,
+        keys,
+        database,
+        schemas: schemas(&all, options.search_path),
+        suggests_pooler: text("pgbouncer") == "true" || hosts.iter().any(is_typical_of_pooler),
+        warnings,
+    })
+}
+
+/// Adds the parameters of the service and of the environment that `all` lacks.
+fn add_client_defaults(all: &mut Parameters, client: Client<'_>) -> Result<(), String> {
+    let given = |name: &str, variable: &str| {
+        all.get(name).cloned().or_else(|| client.variable(variable)).filter(|it| !it.is_empty())
+    };
+    if let Some(name) = given("service", "PGSERVICE") {
+        let own = given("servicefile", "PGSERVICEFILE").map(PathBuf::from);
+        for (name, value) in service(client, &name, own)? {
+            all.entry(name).or_insert(value);
+        }
+    }
+    for known in KNOWN.iter().filter(|known| !known.variable.is_empty()) {
+        if let Some(value) = client.variable(known.variable) {
+            all.entry(known.name).or_insert(value);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the parameters of a service from the user's file `own`, or else from the system's file.
+fn service(client: Client<'_>, name: &str, own: Option<PathBuf>) -> Result<Parameters, String> {
+    if let Some(missing) = own.as_ref().filter(|file| !file.is_file()) {
+        return Err(format!("the service file {} does not exist", missing.display()));
+    }
+    let folders = client
+        .variable("PGSYSCONFDIR")
+        .map_or_else(|| SYSTEM_FOLDERS.map(str::to_owned).to_vec(), |folder| vec![folder]);
+    let system = folders.iter().map(|folder| Path::new(folder).join("pg_service.conf"));
+    for file in own.or_else(|| client.home_file(".pg_service.conf")).into_iter().chain(system) {
+        let in_file = |why: String| format!("in the service file {}, {why}", file.display());
+        let text = client.read(&file)?.unwrap_or_default();
+        let Some(mut pairs) = service_file::find(&text, name).map_err(in_file)? else { continue };
+        // In a service, the first value of a parameter counts.
+        let mut seen = std::collections::BTreeSet::new();
+        pairs.retain(|(name, _)| seen.insert(name.clone()));
+        let url = DatabaseUrl { parameters: pairs, ..DatabaseUrl::default() };
+        let found = parameters::of_url(&url).map_err(in_file)?;
+        return match found.contains_key("service") {
+            true => Err(in_file("a service refers to another service".to_owned())),
+            false => Ok(found),
+        };
+    }
+    Err("its service is not defined in ~/.pg_service.conf, PGSERVICEFILE or the system's pg_service.conf"
+        .to_owned())
+}
+
+/// Pairs the lists in `host`, `hostaddr` and `port`. One port applies to all hosts.
+fn hosts(all: &Parameters) -> Result<Vec<Host>, String> {
+    let list = |name: &str| all.get(name).map_or(Vec::new(), |list| list.split(',').collect());
+    let (names, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+    let count = names.len().max(addresses.len()).max(1);
+    let fits = |list: &[&str]| list.is_empty() || list.len() == count;
+    if !fits(&names) || !fits(&addresses) || !fits(&ports) && ports.len() > 1 {
+        return Err("its lists of hosts, addresses and ports differ in length".to_owned());
+    }
+    let host = |index: usize| {
+        let item = |list: &[&str]| list.get(index).map_or("", |item| item.trim()).to_owned();
+        let (entry, address) = (item(&names), item(&addresses));
+        let (name, own_port) = name_and_port(&entry);
+        let port = ports.get(index).or(ports.first()).filter(|port| !port.is_empty());
+        let port = own_port.map_or_else(|| port.map_or(Ok(5432), |port| port_number(port)), Ok)?;
+        let name = [name, &address].into_iter().find(|it| !it.is_empty()).unwrap_or("localhost");
+        let (name, is_same) = (name.to_owned(), name == address);
+        Ok(Host { name, address: if is_same { String::new() } else { address }, port })
+    };
+    (0..count).map(host).collect()
+}
+
+/// Returns the connector's settings for the hosts. `database.port` is the port of the last host.
+fn host_parts(hosts: &[Host]) -> [(&'static str, String); 3] {
+    let port = hosts.last().map_or(0, |host| host.port);
+    let entry = |host: &Host| match hosts {
+        [_] => host.name.clone(),
+        _ if host.port == port => host.bracketed(),
+        _ => host.with_port(),
+    };
+    let addresses: Vec<_> = hosts.iter().map(|host| host.address.as_str()).collect();
+    let has_addresses = addresses.iter().any(|address| !address.is_empty());
+    [
+        ("hostname", hosts.iter().map(entry).collect::<Vec<_>>().join(",")),
+        ("port", port.to_string()),
+        ("hostaddr", if has_addresses { addresses.join(",") } else { String::new() }),
+    ]
+}
+
+/// Returns the text of a password file.
 ///
 /// # Errors
-/// If a parameter is unknown, or the user or the database is missing.
-pub fn url_keys(
-    url: &DatabaseUrl,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<BTreeMap<String, String>, String> {
-    let none = String::new();
-    let parts = [
-        ("hostname", "host", "PGHOST", &url.host),
-        ("port", "port", "PGPORT", &url.port),
-        ("user", "user", "PGUSER", &url.user),
-        ("password", "password", "PGPASSWORD", &url.password),
-        ("dbname", "dbname", "PGDATABASE", &url.database),
-        ("sslmode", "sslmode", "PGSSLMODE", &none),
-        ("sslrootcert", "sslrootcert", "PGSSLROOTCERT", &none),
-        ("sslcert", "sslcert", "PGSSLCERT", &none),
-        ("sslkey", "sslkey", "PGSSLKEY", &none),
-    ];
-    let mut keys = BTreeMap::new();
-    for (key, _, variable, value) in parts {
-        let value =
-            Some(value.clone()).filter(|it| !it.is_empty()).or_else(|| environment(variable));
-        keys.extend(value.map(|value| (format!("database.{key}"), value)));
+/// Returns a warning if the file is ignored. As in libpq, only its owner may have access to it.
+fn private_text(client: Client<'_>, file: &Path) -> Result<String, String> {
+    let is_shared =
+        |found: std::fs::Metadata| found.is_file() && found.permissions().mode() & 0o077 != 0;
+    if file.metadata().is_ok_and(is_shared) {
+        let file = file.display();
+        return Err(format!(
+            "{file} is ignored, because others have access to it; run chmod 600 {file}"
+        ));
     }
-    for (name, value) in url.parameters.iter().filter(|(name, _)| !IGNORED.contains(&name.as_str()))
+    Ok(client.read(file)?.unwrap_or_default())
+}
+
+/// Returns the password that a password file has for the hosts, or an empty string.
+fn stored_password(
+    lines: &str,
+    hosts: &[Host],
+    database: &str,
+    user: &str,
+) -> Result<String, String> {
+    let find = |host: &Host| {
+        let port = host.port.to_string();
+        let under = |name: &str| password_file::find(lines, [name, &port, database, user]);
+        // The file calls the default socket localhost.
+        let is_default_socket = SOCKET_FOLDERS.contains(&host.name.as_str());
+        under(&host.name).or_else(|| under("localhost").filter(|_| is_default_socket))
+    };
+    let mut passwords = hosts.iter().filter_map(find);
+    let first = passwords.next().unwrap_or_default();
+    match passwords.all(|other| other == first) {
+        true => Ok(first),
+        false => Err("the password file has different passwords for its hosts, but a connector \
+                      stores only one"
+            .to_owned()),
+    }
+}
+
+/// Returns the connector's TLS settings. The files in `~/.postgresql` are used only where the
+/// connection needs them, because the server that runs the connector must be able to read them too.
+fn tls_parts(
+    all: &Parameters,
+    client: Option<Client<'_>>,
+    has_password: bool,
+) -> Result<[(&'static str, String); 5], String> {
+    let mode = parameters::ssl_mode(all)?;
+    let [mut root, mut certificate, mut key] =
+        ["sslrootcert", "sslcert", "sslkey"].map(|name| all.get(name).cloned());
+    // Prisma calls the server's CA file sslcert.
+    if all.contains_key("sslaccept") && root.is_none() && key.is_none() {
+        root = certificate.take();
+    }
+    let default = |name: &str| {
+        let file = client?.home_file(".postgresql")?.join(name);
+        file.is_file().then(|| file.display().to_string())
+    };
+    if mode.starts_with("verify") {
+        root = root.or_else(|| default("root.crt"));
+    }
+    if !has_password && mode != "disable" && (key.is_some() || default("postgresql.key").is_some())
     {
-        let (key, value) = match (parts.iter().find(|part| part.1 == name), name.as_str()) {
-            (Some((key, ..)), _) => (*key, value.clone()),
-            (None, "connect_timeout") => ("connect.timeout.ms", format!("{value}000")),
-            (None, "ssl") if value == "true" => ("sslmode", "require".to_owned()),
-            _ => {
-                let known = parts.map(|part| part.1).join(", ");
-                let what = url.unknown(name);
-                return Err(format!("it has {what}; supported are {known} and connect_timeout"));
-            }
-        };
-        keys.insert(format!("database.{key}"), value);
+        certificate = certificate.or_else(|| default("postgresql.crt"));
     }
-    for (key, default) in [("hostname", "localhost"), ("port", "5432")] {
-        keys.entry(format!("database.{key}")).or_insert_with(|| default.to_owned());
+    key = key.or_else(|| default("postgresql.key").filter(|_| certificate.is_some()));
+    if all.get("sslcertmode").is_some_and(|mode| mode == "disable") {
+        (certificate, key) = (None, None);
     }
-    let missing =
-        ["user", "dbname"].into_iter().find(|key| !keys.contains_key(&format!("database.{key}")));
-    match missing {
-        Some("user") => Err("it has no user".to_owned()),
-        Some(_) => Err("it has no database name".to_owned()),
-        None => Ok(keys),
-    }
+    let binding = all.get("channel_binding").map(|mode| mode.to_ascii_lowercase());
+    Ok([
+        ("sslmode", mode.to_owned()),
+        ("sslrootcert", root.unwrap_or_default()),
+        ("sslcert", certificate.unwrap_or_default()),
+        ("sslkey", key.unwrap_or_default()),
+        ("channel.binding", binding.unwrap_or_default()),
+    ])
+}
+
+/// Returns the schemas that the URL names. `in_options` is the search path in `options`.
+fn schemas(all: &Parameters, in_options: Option<String>) -> Option<SchemaChoice> {
+    let path = |parameter, path: Option<String>| {
+        path.map(|search_path| SchemaChoice { parameter, search_path })
+    };
+    path(SchemaParameter::CurrentSchema, all.get("currentSchema").cloned())
+        .or_else(|| Some(SchemaChoice::one(SchemaParameter::Schema, all.get("schema")?)))
+        .or_else(|| {
+            path(SchemaParameter::SearchPath, all.get("search_path").cloned().or(in_options))
+        })
+}
+
+/// Recognizes the pooled addresses of Neon, Supabase and RDS Proxy, and PgBouncer's default port.
+fn is_typical_of_pooler(host: &Host) -> bool {
+    let is_rds_proxy = host.name.contains(".proxy-") && host.name.contains(".rds.");
+    host.name.contains("pooler.") || is_rds_proxy || matches!(host.port, 6432 | 6543)
 }

@@ -1,49 +1,61 @@
 //! The source or target database of `replicate` and `verify`, which these commands log in to themselves.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};
-use highwater_database::{Address, DatabaseUrl, WritableSession, mysql, postgres};
+use highwater_database::postgres::{SchemaChoice, SchemaParameter};
+use highwater_database::{Address, ConnectionSettings, DatabaseUrl, WritableSession, url_scheme};
 use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
 use serde_json::Value;
 
 use super::args::replicate::DatabaseUrls;
 use super::users;
 use crate::error::{CliError, Exit};
-use crate::output::segment;
+use crate::output::{self, segment};
 use crate::record_text::printable;
 
 const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
+
+/// The parameters of a printed URL, each with the name of its setting after `database.`.
+const URL_PARAMETERS: [(&str, &str); 12] = [
+    ("sslmode", "sslmode"),
+    ("sslrootcert", "sslrootcert"),
+    ("sslcert", "sslcert"),
+    ("sslkey", "sslkey"),
+    ("channel_binding", "channel.binding"),
+    ("hostaddr", "hostaddr"),
+    ("target_session_attrs", "target.session.attrs"),
+    ("options", "options"),
+    ("ssl-mode", "ssl.mode"),
+    ("ssl-ca", "ssl.truststore"),
+    ("ssl-cert", "ssl.keystore"),
+    ("ssl-key", "ssl.key"),
+];
 
 /// A database and the credentials for it.
 pub(super) struct Endpoint {
     role: &'static str,
     pub(super) engine: Engine,
     address: Address,
-    /// Connection settings from the URL and the environment, under the keys that a source connector
-    /// uses.
-    keys: BTreeMap<String, String>,
+    settings: ConnectionSettings,
 }
 
 impl Endpoint {
     /// Parses the URLs of the source and the target database, and returns both in that order.
     pub(super) fn both(urls: &DatabaseUrls) -> Result<[Self; 2], CliError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
-        let of_target = |name: &str| {
-            let is_password = matches!(name, "PGPASSWORD" | "MYSQL_PWD");
-            variable(TARGET_PASSWORD).filter(|_| is_password).or_else(|| variable(name))
-        };
         let invalid = |role: &str, cause: String| {
             CliError::usage(format!("the {role} URL cannot be used: {cause}")).remedy(
                 "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
             )
         };
-        Ok([
+        let both = [
             Self::new("source", &urls.source, &variable).map_err(|it| invalid("source", it))?,
-            Self::new("target", &urls.target, &of_target).map_err(|it| invalid("target", it))?,
-        ])
+            Self::new("target", &urls.target, &variable).map_err(|it| invalid("target", it))?,
+        ];
+        both.iter().for_each(Self::print_warnings);
+        Ok(both)
     }
 
     pub(super) fn new(
@@ -51,10 +63,9 @@ impl Endpoint {
         text: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        let scheme = text.trim().trim_start_matches("jdbc:").split(':').next();
-        let other = match scheme {
-            Some("oracle") => Some("Oracle"),
-            Some("sqlserver" | "mssql") => Some("SQL Server"),
+        let other = match url_scheme(text).as_str() {
+            "oracle" => Some("Oracle"),
+            "sqlserver" | "mssql" => Some("SQL Server"),
             _ => None,
         };
         if let Some(other) = other {
@@ -63,27 +74,92 @@ impl Endpoint {
                  connector can copy the trail of any source"
             ));
         }
-        let url = DatabaseUrl::parse(text)?;
-        if role == "target" && url.parameters.iter().any(|(name, _)| name == "currentSchema") {
-            return Err(
-                "it has currentSchema; name the schema in the format of the table names instead"
-                    .to_owned(),
-            );
+        let mut url = DatabaseUrl::parse(text)?;
+        if let Some(password) = environment(TARGET_PASSWORD).filter(|_| role == "target")
+            && url.password.is_empty()
+        {
+            // A later parameter of the URL overrides this one.
+            url.parameters.insert(0, ("password".to_owned(), password));
         }
-        let address = Address::of(&url, environment)?;
-        let engine = address.engine();
-        let mut keys = match engine {
-            Engine::Postgres => postgres::url_keys(&url, environment)?,
-            Engine::MySql => mysql::url_keys(&url, environment)?,
-        };
-        keys.entry("database.dbname".to_owned()).or_insert(url.database);
-        Ok(Self { role, engine, address, keys })
+        let settings = ConnectionSettings::for_client(&url, environment)?;
+        let (engine, address) = (settings.engine, Address::of(&settings)?);
+        let mut endpoint = Self { role, engine, address, settings };
+        if role == "target" {
+            // The sink would write to a table that only a later schema of the search path has.
+            let one = |name: String| SchemaChoice::one(SchemaParameter::CurrentSchema, &name);
+            endpoint.set_target_schema(endpoint.schema().map(one));
+        }
+        Ok(endpoint)
+    }
+
+    /// Prints a warning for each ignored setting or file.
+    pub(super) fn print_warnings(&self) {
+        for warning in &self.settings.warnings {
+            output::note(&format!("warning  {}: {}", self.role, printable(warning.as_bytes())));
+        }
+    }
+
+    /// Returns a sentence for a source whose address is typical of a connection pooler.
+    pub(super) fn pooler_warning(&self) -> Option<&'static str> {
+        self.settings.suggests_pooler.then_some(
+            "warning  the source seems to be a connection pooler, which cannot carry replication. If the \
+             command fails, use the database's direct address",
+        )
+    }
+
+    /// Returns the first PostgreSQL schema that the URL names.
+    pub(super) fn schema(&self) -> Option<String> {
+        self.settings.schemas.as_ref()?.names().into_iter().next()
+    }
+
+    fn set_target_schema(&mut self, schemas: Option<SchemaChoice>) {
+        if let Address::Postgres(login) = &mut self.address {
+            login.search_path = schemas.iter().map(|choice| choice.search_path.as_str()).collect();
+        }
+        self.settings.schemas = schemas;
+    }
+
+    /// Replaces a target's schema with that of the existing sink whose configuration is `sink`, so
+    /// that a pipeline keeps writing to its tables.
+    pub(super) fn keep_schema_of(&mut self, sink: &Value) {
+        let Some(stored) = sink_settings(sink) else { return };
+        let wanted = self.schema();
+        self.set_target_schema(stored.schemas);
+        let kept = self.schema();
+        if let Some(wanted) = wanted.filter(|wanted| wanted != kept.as_deref().unwrap_or("public"))
+        {
+            let kept =
+                kept.map_or("the default schema".to_owned(), |name| format!("schema {name}"));
+            output::note(&printable(
+                format!(
+                    "warning  the existing pipeline keeps writing to {kept}. For a copy in schema {wanted}, \
+                     add --name NAME"
+                )
+                .as_bytes(),
+            ));
+        }
+    }
+
+    /// Applies a source URL's schemas to the names of `--tables`.
+    pub(super) fn tables(&self, given: &[String]) -> Vec<String> {
+        self.settings.schemas.as_ref().map_or_else(|| given.to_vec(), |choice| choice.tables(given))
+    }
+
+    /// Returns the format of table names that moves the tables of the one schema that `source`
+    /// selects into this target's schema. Returns `None` if the default names do that, or if a URL
+    /// names no schema.
+    pub(super) fn table_format(&self, source: &Self) -> Option<String> {
+        let choice = source.settings.schemas.as_ref()?;
+        let ([from], to) = (<[String; 1]>::try_from(choice.names()).ok()?, self.schema()?);
+        let is_moved =
+            choice.parameter != SchemaParameter::SearchPath && from != "public" && from != to;
+        is_moved.then(|| "${source.table}".to_owned())
     }
 
     /// Returns the connection setting `database.NAME`, such as `database.user`, or an empty string
     /// if it is not set.
     pub(super) fn part(&self, name: &str) -> &str {
-        self.keys.get(&format!("database.{name}")).map_or("", String::as_str)
+        if name == "dbname" { &self.settings.database } else { self.settings.part(name) }
     }
 
     /// Returns the host, the port and the database.
@@ -97,18 +173,34 @@ impl Endpoint {
         let scheme = if self.engine == Engine::Postgres { "postgres" } else { "mysql" };
         let user = if has_user { segment(self.part("user")) + "@" } else { String::new() };
         let [host, port, database] = self.place();
-        let host = if host.contains(':') { format!("[{host}]") } else { segment(host) };
-        let same = ["sslmode", "sslrootcert", "sslcert", "sslkey"].map(|name| (name, name));
-        let names =
-            same.into_iter().chain([("ssl-mode", "ssl.mode"), ("ssl-ca", "ssl.truststore")]);
-        let mut parameters: Vec<_> = names.map(|(name, key)| (name, self.part(key))).collect();
+        let address = |host: &str, port: &str| match host.contains(':') && !host.starts_with('/') {
+            true => format!("[{host}]:{port}"),
+            false => format!("{}:{port}", segment(host)),
+        };
+        let addresses: Vec<_> = match &self.address {
+            Address::Postgres(login) => login
+                .hosts
+                .all()
+                .iter()
+                .map(|host| address(&host.name, &host.port.to_string()))
+                .collect(),
+            Address::MySql(..) => vec![address(host, port)],
+        };
+        let mut parameters = URL_PARAMETERS.map(|(name, key)| (name, self.part(key))).to_vec();
         let seconds = self.part("connect.timeout.ms").strip_suffix("000");
         parameters.extend(seconds.map(|seconds| ("connect_timeout", seconds)));
+        let schema = self.schema().unwrap_or_default();
+        parameters.extend(self.settings.schemas.as_ref().map(|choice| match choice.parameter {
+            SchemaParameter::Schema => ("schema", schema.as_str()),
+            SchemaParameter::CurrentSchema => ("currentSchema", choice.search_path.as_str()),
+            SchemaParameter::SearchPath => ("search_path", choice.search_path.as_str()),
+        }));
         let given = parameters.into_iter().filter(|(_, value)| !value.is_empty());
         let query: Vec<_> =
             given.map(|(name, value)| format!("{name}={}", segment(value))).collect();
         let mark = if query.is_empty() { "" } else { "?" };
-        format!("{scheme}://{user}{host}:{port}/{}{mark}{}", segment(database), query.join("&"))
+        let addresses = addresses.join(",");
+        format!("{scheme}://{user}{addresses}/{}{mark}{}", segment(database), query.join("&"))
     }
 
     pub(super) const fn address(&self) -> &Address {
@@ -135,7 +227,7 @@ impl Endpoint {
                 Address::Postgres(login) => login.password.clone_from(&password),
                 Address::MySql(login, _) => login.password = password.as_str().into(),
             }
-            self.keys.insert("database.password".to_owned(), password);
+            self.settings.keys.insert("database.password".to_owned(), password);
             opened = Database::connect(&self.address, self.role, timeout).await;
         }
         let variable = match (self.role, self.engine) {
@@ -143,13 +235,41 @@ impl Endpoint {
             (_, Engine::Postgres) => "PGPASSWORD",
             (_, Engine::MySql) => "MYSQL_PWD",
         };
-        opened.map_err(|error| match error.cause {
+        let mut database = opened.map_err(|error| match error.cause {
             Cause::Login => CliError::from(error).remedy(format!(
                 "run this command again, with the password in {variable} or in the URL"
             )),
             _ => error.into(),
-        })
+        })?;
+        if let Some(schema) = self.schema().filter(|_| self.role == "target")
+            && database.value("SELECT current_schema()").await?.is_empty()
+        {
+            let what = format!("the target has no schema {schema}, or the user may not use it");
+            let sql = format!("CREATE SCHEMA {}", self.engine.quoted(&schema));
+            return Err(CliError::unchanged(
+                Exit::NotFound,
+                "PG_CONFIG",
+                printable(what.as_bytes()),
+            )
+            .remedy(format!(
+                "correct the URL, or run this in the target: {}",
+                printable(sql.as_bytes())
+            )));
+        }
+        Ok(database)
     }
+}
+
+/// Returns the connection settings of a SQL sink with this configuration, as the server reads them.
+pub(super) fn sink_settings(config: &Value) -> Option<ConnectionSettings> {
+    let mut url = DatabaseUrl::parse(config["connection.url"].as_str()?).ok()?;
+    let user = config["connection.username"].as_str().filter(|user| !user.is_empty());
+    url.parameters.extend(user.map(|user| ("user".to_owned(), user.to_owned())));
+    if url.user.is_empty() {
+        // The mask of a password can cover the user.
+        url.user = "unknown".to_owned();
+    }
+    ConnectionSettings::for_server(&url).ok()
 }
 
 impl From<Error> for CliError {

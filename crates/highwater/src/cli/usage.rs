@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use highwater_connector::nearest;
+use highwater_connector::{mask_connection_string, nearest};
 
 use crate::error::CliError;
 use crate::output::Output;
@@ -35,6 +35,12 @@ fn output(arguments: &[String]) -> Output {
 /// The remedy names the subcommand from clap's usage line. Without a usage line, it names the
 /// subcommand from `arguments`.
 fn failure(text: &str, arguments: &[String]) -> CliError {
+    // An argument that is one connection string may have a password with spaces.
+    let masked = |text: String, argument: &String| match argument.is_empty() {
+        true => text,
+        false => text.replace(argument, &mask_connection_string(argument)),
+    };
+    let text = &arguments.iter().fold(text.to_owned(), masked);
     let words = arguments.iter().skip(1).map(String::as_str);
     let given = [&["highwater"][..], &words.collect::<Vec<_>>()].concat().join(" ");
     let (what, usage) = text.split_once("Usage: ").unwrap_or((text, &given));
@@ -108,6 +114,9 @@ mod tests {
         let url = "postgres://app:s3cret@db/shop";
         for command in [&["highwater", url][..], &["highwater", "capture", url, "--count", "x"]] {
             assert!(!refused(command).text().contains("s3cret"));
+        }
+        for extra in ["password=s3cret", "host=db password = 'a s3cret'", "mysql://u:a s3cret@db"] {
+            assert!(!refused(&["highwater", "capture", url, extra]).text().contains("s3cret"));
         }
     }
 

@@ -52,12 +52,14 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     if let Some(connector) = &arguments.connector {
         wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
     }
+    options.table_format = options.table_format.or_else(|| target.table_format(&source));
+    let named = source.tables(&arguments.tables);
     let mut endpoints = [source, target];
     let [source, target] = &mut endpoints;
     let mut source = source.connect(options.statement_timeout).await?;
     let mut target = target.connect(options.statement_timeout).await?;
     let form = url_form(&arguments.urls.source, plugins)?;
-    let tables = tables(&mut source, form, &arguments.tables).await?;
+    let tables = tables(&mut source, form, &named).await?;
     for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
         if !source.has_column(column).await? {
             let what =
@@ -82,7 +84,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         return Err(CliError::usage(what).remedy("correct the target URL, or add --table-format"));
     }
     drop((source, target));
-    let scope = Scope { tables: &tables, names: &names, is_whole: arguments.tables.is_empty() };
+    let scope = Scope { tables: &tables, names: &names, is_whole: named.is_empty() };
     let verdict = Verdict::of(endpoints.each_mut(), scope, &options).await?;
     let printed = match cli.output {
         Output::Text => output::line(&verdict.text(true)),

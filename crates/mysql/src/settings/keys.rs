@@ -129,6 +129,7 @@ fn login_keys() -> Vec<ConfigKey> {
     ];
     keys! {
         /// Host name or address of the server.
+        /// A value that begins with / is the path of its Unix socket.
         "database.hostname": String, None, High;
         /// Port of the server.
         "database.port": Int { min: 1, max: 65_535 }, Some("3306"), High;
@@ -147,6 +148,8 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.ssl.truststore": Path, Some(""), Medium;
         /// PEM file with the client's certificate chain and its unencrypted key.
         "database.ssl.keystore": Path, Some(""), Medium;
+        /// PEM file with the client's unencrypted key, if database.ssl.keystore has only certificates.
+        "database.ssl.key": Path, Some(""), Low;
         /// Time limit for connecting and logging in, in milliseconds.
         "connect.timeout.ms": Int { min: 100, max: 2_147_483_647 }, Some("30000"), Low;
         /// Maximum time that the server may be silent before the task retries, in milliseconds.

@@ -8,7 +8,7 @@ use highwater_cdc::debezium::Options;
 use highwater_cdc::encode::TimeMode;
 use highwater_cdc::source::{Name as _, SourceSettings};
 use highwater_connector::{Config, Problem};
-use highwater_database::mysql::{Login, SslMode, client_tls};
+use highwater_database::mysql::{Login, SslMode, client_tls, with_key_file};
 
 use crate::error::{DIALECT, Result};
 use crate::name::TableName;
@@ -81,7 +81,8 @@ impl Settings {
 }
 
 fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
-    if config.text("database.hostname").contains(['/', '@', '=']) {
+    let host = config.text("database.hostname");
+    if !host.starts_with('/') && host.contains(['/', '@', '=']) {
         let what = "must be only a host name; put the other parts of the URL in their own keys, or use \
                     highwater capture URL --print";
         return Err(Problem::new("database.hostname", what));
@@ -123,6 +124,11 @@ pub(crate) fn fingerprint(config: &Config) -> String {
 
 fn login(config: &Config) -> Login {
     let mode = config.text("database.ssl.mode");
+    let tls = client_tls(
+        mode,
+        config.given("database.ssl.truststore"),
+        config.given("database.ssl.keystore"),
+    );
     Login {
         host: config.text("database.hostname").trim_matches(['[', ']']).to_owned(),
         port: u16::try_from(config.int("database.port")).unwrap_or(3306),
@@ -131,10 +137,6 @@ fn login(config: &Config) -> Login {
         connect_timeout: config.millis("connect.timeout.ms"),
         answer_timeout: config.millis("database.answer.timeout.ms"),
         ssl_mode: SslMode::of(mode),
-        tls: client_tls(
-            mode,
-            config.given("database.ssl.truststore"),
-            config.given("database.ssl.keystore"),
-        ),
+        tls: with_key_file(tls, config.given("database.ssl.key")),
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{UrlForm, UrlSettings, name_pattern, wildcard_pattern};
-use highwater_database::DatabaseUrl;
-use highwater_database::mysql::url_keys;
+use highwater_database::{ConnectionSettings, DatabaseUrl};
 
 /// The configuration key that lists the captured databases. Its first item corresponds to the
 /// database in a connection URL.
@@ -35,10 +34,10 @@ impl UrlForm for Url {
         url: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<UrlSettings, String> {
-        let url = DatabaseUrl::parse(url)?;
-        let mut connection = url_keys(&url, environment)?;
-        connection.insert(DATABASES.to_owned(), name_pattern(&url.database));
-        Ok(UrlSettings { database: url.database, connection, has_several_databases: false })
+        let ConnectionSettings { keys: mut connection, database, .. } =
+            ConnectionSettings::for_client(&DatabaseUrl::parse(url)?, environment)?;
+        connection.insert(DATABASES.to_owned(), name_pattern(&database));
+        Ok(UrlSettings { database, connection, has_several_databases: false })
     }
 
     fn table_settings(&self, database: &str, tables: &[String]) -> BTreeMap<String, String> {

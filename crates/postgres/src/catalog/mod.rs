@@ -8,7 +8,7 @@ pub(crate) mod server;
 use std::collections::HashMap;
 
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_database::postgres::{Login, LoginError};
+use highwater_database::postgres::Login;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, Statement};
 
 use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
-use crate::error::{code, from_query, unreadable};
+use crate::error::{code, from_login, from_query, unreadable};
 
 /// An ordinary connection to the database.
 pub(crate) struct Catalog {
@@ -82,18 +82,15 @@ impl Catalog {
     }
 
     async fn log_in(login: &Login) -> Result<Self, ConnectorError> {
-        let (client, connection) =
-            login.connect(&options()).await.map_err(|error| match error {
-                LoginError::Transport(error) => error,
-                LoginError::Server(error) => from_query("connecting", &error),
-            })?;
+        let login = login.pin_host().await.map_err(from_login)?;
+        let (client, connection) = login.connect(&options()).await.map_err(from_login)?;
         let server = login.clone();
         let driver = tokio::spawn(async move {
             // An open connection would keep a smart shutdown waiting (rule R8). Either way, pending
             // queries receive an error.
             tokio::select! { _ = connection => {}, () = until_shutdown(&server) => {} }
         });
-        let (login, statements) = (login.clone(), Mutex::default());
+        let statements = Mutex::default();
         Ok(Self { client, driver, login, version: 0, is_raw: false, statements })
     }
 

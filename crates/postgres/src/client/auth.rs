@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use highwater_connector::{ConnectorError, ErrorKind};
-use highwater_database::postgres::Login;
+use highwater_database::postgres::{ChannelBindingMode, Login, binding_unavailable};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
@@ -49,6 +49,11 @@ impl<'a> Authentication<'a> {
     pub(crate) fn step(&mut self, body: Bytes) -> Result<Step, ConnectorError> {
         let mut cursor = Cursor::new(body);
         match cursor.u32("authentication kind")? {
+            kind @ (0 | 3 | 5)
+                if self.requires_binding() && (kind != 0 || self.scram.is_none()) =>
+            {
+                Err(binding_unavailable(&self.login.host))
+            }
             0 if self.scram.is_some() && !self.server_proved => {
                 Err(refused("the server did not complete SCRAM-SHA-256 verification"))
             }
@@ -71,6 +76,10 @@ impl<'a> Authentication<'a> {
         }
     }
 
+    fn requires_binding(&self) -> bool {
+        self.login.tls.channel_binding == ChannelBindingMode::Require
+    }
+
     fn password(&self, password: &[u8]) -> Result<Step, ConnectorError> {
         if self.login.password.is_empty() {
             return Err(refused("the server requested a password, but database.password is empty"));
@@ -85,6 +94,9 @@ impl<'a> Authentication<'a> {
         }
         let offers = |name| offered.iter().any(|mechanism| mechanism == name);
         let plus = offers(SCRAM_SHA_256_PLUS) && self.binding.is_some();
+        if !plus && self.requires_binding() {
+            return Err(binding_unavailable(&self.login.host));
+        }
         if !plus && !offers(SCRAM_SHA_256) {
             return Err(refused(&format!("the server offers {offered:?} but not {SCRAM_SHA_256}")));
         }

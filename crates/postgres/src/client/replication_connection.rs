@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::auth::{Authentication, Step};
 use super::byte_reader::{Cursor, DecodeError};
 use super::frame::{Frame, FrameBuffer};
-use crate::error::{ServerError, connection, sqlstate, unreadable};
+use crate::error::{ServerError, connection, from_login, sqlstate, unreadable};
 
 /// Session settings of every connection. They make the snapshot and the stream format values
 /// identically, regardless of server, database or role settings.
@@ -105,6 +105,7 @@ impl Session {
     /// When the connection times out or the server rejects it.
     pub(crate) async fn connect(login: &Login) -> Result<Self, ConnectorError> {
         let attempt = async {
+            let login = &login.pin_host().await.map_err(from_login)?;
             let mut session = Self::greet(login, true).await?;
             session.authenticate(login).await?;
             session.query(PREPARE).await?;
@@ -127,8 +128,12 @@ impl Session {
             ("application_name", "highwater"),
             ("client_encoding", "UTF8"),
         ];
+        // The server applies `options` first, so the session settings override it.
+        let options =
+            Some(("options", login.options.as_str())).filter(|_| !login.options.is_empty());
+        let parameters = parameters.into_iter().chain(options).chain(SESSION_SETTINGS);
         let mut out = BytesMut::new();
-        frontend::startup_message(parameters.into_iter().chain(SESSION_SETTINGS), &mut out)
+        frontend::startup_message(parameters, &mut out)
             .map_err(|error| connection(format!("cannot encode the startup message: {error}")))?;
         session.send(&out).await?;
         Ok(session)
@@ -279,7 +284,7 @@ impl Session {
 /// Returns true if the server rejects new connections because it is shutting down. Like
 /// `pg_isready`, the check ends before authentication, so it cannot lock an account.
 pub(crate) async fn is_shutting_down(login: &Login) -> bool {
-    let answer = async { Session::greet(login, false).await?.message().await };
+    let answer = async { Session::greet(&login.current(), false).await?.message().await };
     let Ok(Ok((b'E', body))) = timeout(SHUTDOWN_CHECK, answer).await else { return false };
     server_error("connecting", body).sqlstate == sqlstate::CANNOT_CONNECT_NOW
 }

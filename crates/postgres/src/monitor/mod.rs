@@ -206,6 +206,12 @@ async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), Connec
 impl Settings {
     /// Returns the slot's name and server.
     pub(crate) fn place(&self) -> SlotLocation<'_> {
-        SlotLocation { slot: &self.slot, host: &self.login.host, port: self.login.port }
+        let pinned = self.login.pinned_host();
+        let host = pinned.map_or(&self.login.host, |pinned| &pinned.name);
+        SlotLocation {
+            slot: &self.slot,
+            host,
+            port: pinned.map_or(self.login.port, |pinned| pinned.port),
+        }
     }
 }

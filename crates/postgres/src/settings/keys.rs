@@ -1,7 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
-use highwater_database::postgres::SslMode;
+use highwater_database::postgres::{ChannelBindingMode, SESSION_ATTRIBUTES, SslMode};
 
 use super::debezium;
 
@@ -19,11 +19,20 @@ pub(crate) fn definition() -> ConfigDef {
 
 fn login_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low, Medium};
-    use KeyType::{Int, Password, String};
+    use KeyType::{Choice, Int, Password, String};
     keys! {
         /// Host name or address of the PostgreSQL server. A value that begins with / is the
-        /// directory of its Unix socket.
+        /// directory of its Unix socket. Several servers are separated by commas, each as HOST or
+        /// HOST:PORT. A task uses the first suitable one until it restarts.
         "database.hostname": String, None, High;
+        /// IP address to connect to, one for each server. database.hostname is then used only to
+        /// verify the certificate. Empty: the name is resolved.
+        "database.hostaddr": String, Some(""), Low;
+        /// The kind of server that is suitable, as in libpq's target_session_attrs.
+        "database.target.session.attrs": Choice(&SESSION_ATTRIBUTES), Some("any"), Low;
+        /// Startup options, as in libpq's options. A setting that Highwater chooses for its sessions,
+        /// such as DateStyle or search_path, is ignored.
+        "database.options": String, Some(""), Low;
         /// Port of the server, 1 to 65535.
         "database.port": Int { min: 1, max: 65_535 }, Some("5432"), High;
         /// Database user. Requires the REPLICATION attribute and SELECT on the captured tables.
@@ -52,13 +61,17 @@ fn tls_keys() -> Vec<ConfigKey> {
         /// subject alternative name. TLS is never used on a Unix socket.
         "database.sslmode": Choice(&SslMode::NAMES), Some("prefer"), Medium;
         /// PEM file of trusted CA certificates, at most 4 MiB. Highwater reads the file for each
-        /// connection. Required by verify-ca and verify-full.
+        /// connection. Required by verify-ca. With system or no value, verify-full trusts the CAs of the
+        /// operating system.
         "database.sslrootcert": Path, Some(""), Medium;
         /// PEM file with the client certificate, followed by any intermediate certificates.
         /// Requires database.sslkey.
         "database.sslcert": Path, Some(""), Medium;
         /// File with the private key of database.sslcert: PEM or PKCS#8 DER, without a passphrase.
         "database.sslkey": Path, Some(""), Medium;
+        /// SCRAM channel binding, as in libpq's channel_binding. prefer: used if the server offers it.
+        /// require: a login without it fails before the password is used.
+        "database.channel.binding": Choice(&ChannelBindingMode::NAMES), Some("prefer"), Medium;
     }
     .into()
 }

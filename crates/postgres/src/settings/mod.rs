@@ -17,7 +17,6 @@ pub(crate) use highwater_cdc::source::SnapshotMode;
 use highwater_cdc::source::{Dialect, SourceSettings};
 use highwater_connector::{Config, ConnectorError, Problem};
 use highwater_database::postgres::Login;
-use highwater_database::postgres::{SslMode, Tls};
 use sha2::{Digest as _, Sha256};
 
 use crate::error::code;
@@ -128,7 +127,7 @@ impl Settings {
             types: TypeModes::read(config).map_err(of_key)?,
             heartbeat_query: config.given("heartbeat.action.query").map(str::to_owned),
             messages: debezium::messages(config).map_err(of_key)?,
-            login: login(config),
+            login: login(config)?,
             slot: text("slot.name"),
             publication: text("publication.name"),
             autocreate: match config.text("publication.autocreate.mode") {
@@ -225,27 +224,11 @@ pub(crate) fn fingerprint(config: &Config) -> String {
     hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn login(config: &Config) -> Login {
+fn login(config: &Config) -> Result<Login, ConnectorError> {
     let text = |name: &str| config.text(name).to_owned();
-    Login {
-        host: text("database.hostname"),
-        port: u16::try_from(config.int("database.port")).unwrap_or(5432),
-        user: text("database.user"),
-        password: text("database.password"),
-        database: text("database.dbname"),
-        connect_timeout: Duration::from_millis(
-            config.int("database.connect.timeout.ms").unsigned_abs(),
-        ),
-        answer_timeout: Duration::from_millis(
-            config.int("database.answer.timeout.ms").unsigned_abs(),
-        ),
-        tls: Tls {
-            mode: SslMode::of(config.text("database.sslmode")),
-            root: text("database.sslrootcert"),
-            certificate: text("database.sslcert"),
-            key: text("database.sslkey"),
-        },
-    }
+    let timeouts = ["database.connect.timeout.ms", "database.answer.timeout.ms"];
+    let [connect, answer] = timeouts.map(|name| config.millis(name));
+    Login::new(&text, connect, answer).map_err(wrong)
 }
 
 fn size(config: &Config, name: &str) -> usize {
@@ -289,7 +272,7 @@ fn check(config: &Config) -> Result<(), ConnectorError> {
     if !(1..=63).contains(&config.text("publication.name").len()) {
         return Err(wrong("publication.name must be 1 to 63 bytes long".to_owned()));
     }
-    login(config).tls.problem().map_or(Ok(()), |problem| Err(wrong(problem)))
+    login(config).map(drop)
 }
 
 fn wrong(what: String) -> ConnectorError {

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
-use highwater_database::DatabaseUrl;
-use highwater_database::postgres::url_keys;
+use highwater_database::{ConnectionSettings, DatabaseUrl};
 
 const DATABASE: &str = "database.dbname";
 
@@ -33,8 +32,8 @@ impl UrlForm for Url {
         url: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<UrlSettings, String> {
-        let connection = url_keys(&DatabaseUrl::parse(url)?, environment)?;
-        let database = connection.get(DATABASE).cloned().unwrap_or_default();
+        let ConnectionSettings { keys: connection, database, .. } =
+            ConnectionSettings::for_client(&DatabaseUrl::parse(url)?, environment)?;
         Ok(UrlSettings { database, connection, has_several_databases: false })
     }
 
@@ -86,9 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_unsupported_url_part_is_named() {
-        assert!(keys("postgres://h/d").unwrap_err().contains("no user"));
-        assert!(keys("postgres://u@h").unwrap_err().contains("no database"));
+    fn unsupported_url_part_is_named() {
         assert!(keys("postgres://u@h/d?sslmod=require").unwrap_err().contains("sslmod;"));
         for url in ["postgres://u@h/d?password=Top&Secret=1", "postgres://u:12/c?Secret=e@h/d"] {
             assert!(keys(url).is_ok() || !keys(url).unwrap_err().contains("Secret"));

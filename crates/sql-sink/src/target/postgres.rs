@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::maybe_done;
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
-use highwater_database::postgres::{Login, LoginError, Session};
+use highwater_database::postgres::{Login, LoginError, SchemaParameter, Session};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::ToSql;
 
@@ -64,14 +64,40 @@ impl Postgres {
         let mut session =
             Self { session, prepared: HashMap::new(), prepared_since: Instant::now() };
         let mut setup = format!("{SESSION}; SET application_name = {}", literal(owner));
-        if let Some(schemas) = &settings.schema {
-            setup += &format!("; SELECT set_config('search_path', {}, false)", literal(schemas));
-        }
         if !settings.checks_foreign_keys {
             setup += "; SET session_replication_role = replica";
         }
         session.query(&setup).await?;
+        session.select_schema(settings).await?;
         Ok(session)
+    }
+
+    /// Sets the search path that the URL names.
+    ///
+    /// Release 0.2.0 ignored the parameter `schema`, so a sink that has a checkpoint on the default
+    /// search path keeps that path.
+    async fn select_schema(&mut self, settings: &Settings) -> Result<()> {
+        const HOLDER: &str = "SELECT relnamespace::regnamespace FROM pg_class
+            WHERE oid = to_regclass('highwater_offsets') AND has_table_privilege(oid, 'SELECT')";
+        let Some(schemas) = &settings.schema else { return Ok(()) };
+        if schemas.parameter == SchemaParameter::Schema
+            && let Some(schema) = self.query(HOLDER).await?.concat().pop()
+            && schema != schemas.search_path
+        {
+            let connector = &settings.connector;
+            let own =
+                format!("SELECT 1 FROM highwater_offsets WHERE connector = {}", literal(connector));
+            if !self.query(&own).await?.is_empty() {
+                tracing::warn!(
+                    connector,
+                    schema,
+                    "the parameter schema of connection.url is ignored, because the sink already writes to another schema"
+                );
+                return Ok(());
+            }
+        }
+        let path = literal(&schemas.search_path);
+        self.query(&format!("SELECT set_config('search_path', {path}, false)")).await.map(drop)
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {

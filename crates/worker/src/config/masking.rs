@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{KeyType, Problem, mask_url_passwords, url_passwords};
+use highwater_connector::{
+    KeyType, Problem, is_connection_string, mask_connection_string, url_passwords,
+};
 
 use super::client_overrides;
 use super::converter_keys::{is_password_of_converter, option_of_part};
@@ -59,14 +61,8 @@ pub(crate) fn literal<'a>(
     properties.iter().filter(literal).map(|(key, _)| key.as_str()).collect()
 }
 
-/// Distinguishes URLs and connection strings from text that resembles a login, such as
-/// `mailto:a@b`.
-fn is_url(value: &str) -> bool {
-    ["://", ":thin:", "password="].iter().any(|mark| value.to_ascii_lowercase().contains(mark))
-}
-
 fn mask_urls(value: &str) -> String {
-    if is_url(value) { mask_url_passwords(value) } else { value.to_owned() }
+    if is_connection_string(value) { mask_connection_string(value) } else { value.to_owned() }
 }
 
 /// Returns the configuration with literal secrets and URL passwords masked.
@@ -97,7 +93,8 @@ pub(crate) fn unmask(
         let stored = stored.and_then(|stored| stored.get(key));
         let is_masked_url = stored.is_some_and(|stored| mask_urls(stored) == *value);
         // The password of an edited URL cannot be restored: it may now go to another host.
-        let is_edited_url = !is_masked_url && is_url(value) && url_passwords(value).contains(&MASK);
+        let is_edited_url =
+            !is_masked_url && is_connection_string(value) && url_passwords(value).contains(&MASK);
         if is_masked_url || is_edited_url || value == MASK && is_secret(plugin, key) {
             match stored.filter(|_| !is_edited_url) {
                 Some(secret) => value.clone_from(secret),

@@ -1,6 +1,6 @@
 //! Configuration key definitions in the format of Kafka Connect's API.
 
-use highwater_connector::{ConfigKey, Importance, KeyType, Problem, mask_url_passwords};
+use highwater_connector::{ConfigKey, Importance, KeyType, Problem, mask_connection_string};
 use serde_json::{Value, json};
 
 use super::key_groups::{self, KeyPlacement};
@@ -188,7 +188,7 @@ impl KeyDefinition {
             }
             "LIST" => Some(trimmed.split(',').map(str::trim).collect::<Vec<_>>().join(",")),
             "CLASS" => kinds::resolved(&self.recommended, trimmed).map(str::to_owned),
-            _ => Some(mask_url_passwords(trimmed)),
+            _ => Some(mask_connection_string(trimmed)),
         }
     }
 }

@@ -15,6 +15,7 @@ use super::args::capture::{CaptureArguments, ForegroundArguments};
 use super::args::{Cli, DEFAULT_URL, Wait};
 use super::connector::outcome::{Watch, failure};
 use super::connector::{self, configs};
+use super::endpoint::Endpoint;
 use super::{doctor, stream, users};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
@@ -40,10 +41,9 @@ pub(crate) async fn run(
     plugins: Plugins,
 ) -> Result<(), CliError> {
     let plan = Plan::new(&Request::from(arguments), plugins, &variable)?;
-    if arguments.database.contains("channel_binding=require") {
-        output::note(
-            "warning  channel binding is used if the server offers it, but is not enforced",
-        );
+    if let Ok(source) = Endpoint::new("source", &arguments.database, &variable) {
+        source.print_warnings();
+        source.pooler_warning().into_iter().for_each(output::note);
     }
     if arguments.print {
         return print(&plan);

@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{AllowedPaths, UrlForm, UrlSettings};
+use highwater_database::{unwrapped_url, url_scheme};
 use highwater_worker::Plugin;
 use serde_json::{Map, Value};
 
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
+use crate::cli::endpoint::Endpoint;
 use crate::error::{CliError, Exit};
 use crate::server::Plugins;
 
@@ -47,6 +49,9 @@ pub(crate) struct Plan {
     defaults: BTreeMap<String, String>,
     /// Whether the arguments select tables or databases, and so replace an earlier run's selection.
     has_selection: bool,
+    /// The table list that `--tables` means without the URL's schema. A connector that has this list
+    /// keeps it, because release 0.2.0 ignored the schema.
+    plain_tables: Option<Value>,
 }
 
 impl Plan {
@@ -57,7 +62,7 @@ impl Plan {
     ) -> Result<Self, CliError> {
         let form = url_form(request.url, plugins)?;
         let UrlSettings { database, connection: mut keys, has_several_databases } = form
-            .settings(request.url, environment)
+            .settings(unwrapped_url(request.url), environment)
             .map_err(|cause| invalid_url(&cause, form.syntax()))?;
         let name = request.name.map_or_else(|| name_for(&database), str::to_owned);
         if name != name_for(&name) {
@@ -76,12 +81,21 @@ impl Plan {
             }
             keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
-        keys.extend(table_lists(form, &database, request.tables)?);
+        let source = Endpoint::new("source", request.url, environment);
+        let tables =
+            source.map_or_else(|_| request.tables.to_vec(), |source| source.tables(request.tables));
+        let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
+        // The tables of the URL's schema are only a default.
+        let schema_tables = request.tables.is_empty().then(|| lists.remove(TABLES)).flatten();
+        keys.extend(lists);
+        let mut plain = table_lists(form, &database, request.tables)?.into_iter();
+        let plain_tables = plain.find(|(key, _)| key == TABLES).map(|(_, list)| list.into());
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
         let set = patched(request.set, &[])?;
         let has_selection = !request.tables.is_empty()
             || [TABLES, form.database_key()].iter().any(|key| set.contains_key(*key));
+        let plain_tables = plain_tables.filter(|_| !set.contains_key(TABLES));
         given.extend(set);
         if !writes_trail(&given) && request.needs_trail {
             return Err(CliError::usage(
@@ -91,10 +105,16 @@ impl Plan {
                 "pass the output of highwater capture --print to highwater connector create --file",
             ));
         }
-        let mut defaults = BTreeMap::from([("connector.class".to_owned(), scheme(request.url))]);
+        let mut defaults =
+            BTreeMap::from([("connector.class".to_owned(), url_scheme(request.url))]);
         defaults.extend(form.defaults(&name));
         defaults.extend(["name", "topic.prefix"].map(|key| (key.to_owned(), name.clone())));
-        Ok(Self { name, database, form, given, defaults, has_selection })
+        // A table include list cannot be combined with an exclude list.
+        defaults.extend(schema_tables.map(|list| match given.contains_key("table.exclude.list") {
+            true => ("schema.include.list".to_owned(), list.replace(r"\..*", "")),
+            false => (TABLES.to_owned(), list),
+        }));
+        Ok(Self { name, database, form, given, defaults, has_selection, plain_tables })
     }
 
     /// Returns the connector's complete configuration. `stored` is the configuration of an existing
@@ -132,7 +152,11 @@ impl Plan {
                 .remedy("add --name NAME"));
         }
         // Without --tables, the earlier run's tables stay, and with them their databases.
-        let is_kept = |key: &str| key == database && stored.is_some() && !self.has_selection;
+        let has_plain_tables = stored.is_some() && config.get(TABLES) == self.plain_tables.as_ref();
+        let is_kept = |key: &str| {
+            key == database && stored.is_some() && !self.has_selection
+                || key == TABLES && has_plain_tables && self.plain_tables.is_some()
+        };
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
         Ok(config)
     }
@@ -153,12 +177,6 @@ pub(crate) fn table_lists(
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
 }
 
-/// Returns a URL's scheme in lower case, without a leading `jdbc:`.
-fn scheme(url: &str) -> String {
-    let url = url.trim().trim_start_matches("jdbc:");
-    url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase()).unwrap_or_default()
-}
-
 /// Returns the URL syntax of the source that accepts the URL's scheme.
 pub(crate) fn url_form(url: &str, plugins: Plugins) -> Result<&'static dyn UrlForm, CliError> {
     let form = |plugin: &Plugin| match plugin {
@@ -167,7 +185,7 @@ pub(crate) fn url_form(url: &str, plugins: Plugins) -> Result<&'static dyn UrlFo
     };
     let forms: Vec<_> =
         plugins(AllowedPaths::new("", Vec::new())).iter().filter_map(form).collect();
-    let scheme = scheme(url);
+    let scheme = url_scheme(url);
     forms.iter().copied().find(|form| form.schemes().contains(&scheme.as_str())).ok_or_else(|| {
         let known = forms.iter().flat_map(|form| form.schemes());
         let known = known.map(|scheme| format!("{scheme}://")).collect::<Vec<_>>().join(", ");
@@ -240,6 +258,22 @@ mod tests {
         assert_eq!(stored["slot.name"], "highwater_db_2026_shop");
         let second = plan(&["postgres://u@h/2026 Shop"]).unwrap();
         assert_eq!(json!(second.config(Some(&stored)).unwrap()), stored);
+    }
+
+    #[test]
+    fn the_schema_of_a_url_selects_the_tables_of_new_connectors_only() {
+        for (flags, new, old) in [
+            (&[][..], r"app\..*", Value::Null),
+            (&["--tables", "a"], r"app\.a", r"public\.a".into()),
+        ] {
+            let config = |url, stored| {
+                json!(plan(&[&[url], flags].concat()).unwrap().config(stored).unwrap())
+            };
+            let stored = config("postgres://u@h/shop", None);
+            assert_eq!(config("postgres://u@h/shop?schema=app", None)[TABLES], new);
+            let again = plan(&[&["postgres://u@h/shop?schema=app"], flags].concat()).unwrap();
+            assert_eq!(json!(again.config(Some(&stored)).unwrap())[TABLES], old);
+        }
     }
 
     #[test]

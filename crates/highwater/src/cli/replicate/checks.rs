@@ -6,9 +6,8 @@ use highwater_connector::name_pattern;
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
-use super::SINK_URL;
 use crate::cli::capture::RETRY;
-use crate::cli::endpoint::{Endpoint, name_filter, selected};
+use crate::cli::endpoint::{Endpoint, name_filter, selected, sink_settings};
 use crate::error::{CliError, Exit};
 use crate::record_text::printable;
 
@@ -38,8 +37,8 @@ fn rejected(what: &str, remedy: &str) -> CliError {
 
 /// Returns the host, port and database to which a SQL sink writes.
 pub(crate) fn sink_place(config: &Value) -> Option<[String; 3]> {
-    let url = format!("{}?user=any", config[SINK_URL].as_str()?.split('?').next()?);
-    Some(Endpoint::new("target", &url, &|_| None).ok()?.place().map(str::to_owned))
+    let settings = sink_settings(config)?;
+    Some([settings.part("hostname"), settings.part("port"), &settings.database].map(str::to_owned))
 }
 
 /// Rejects a target database that this server already replicates to the source database, because

@@ -60,6 +60,7 @@ pub(crate) async fn run(
     plugins: Plugins,
 ) -> Result<(), CliError> {
     let [source, target] = Endpoint::both(&arguments.urls)?;
+    source.pooler_warning().into_iter().for_each(output::note);
     let ReplicateArguments { urls, tables, name, set, .. } = arguments;
     let request =
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
@@ -197,6 +198,7 @@ impl Pipeline<'_> {
             existing(api.get(&path(&self.plan.name, "/config")).await)?,
             existing(api.get(&path(&self.sink, "/config")).await)?,
         ];
+        stored[1].iter().for_each(|sink| self.target.keep_schema_of(sink));
         self.choose_evolution(api, &stored).await?;
         let is_checked = self.check(api, &stored).await?;
         if self.arguments.until_caught_up && !is_checked {
@@ -369,6 +371,9 @@ impl Pipeline<'_> {
         let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
         let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
         config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
+        if let Some(format) = self.target.table_format(&self.source).filter(|_| stored.is_none()) {
+            config.insert(TABLE_FORMATS[1].to_owned(), format.into());
+        }
         if self.evolution.sets_sink {
             config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
         }

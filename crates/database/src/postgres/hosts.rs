@@ -1,0 +1,187 @@
+//! Chooses one of several PostgreSQL servers, as libpq's `target_session_attrs` does.
+
+use std::sync::{Arc, OnceLock};
+
+use highwater_connector::Retry;
+use tokio_postgres::SimpleQueryMessage;
+use tokio_postgres::error::SqlState;
+
+use super::{Login, LoginError, connection};
+use crate::url::{host_and_port, port_number};
+
+/// The values of `target_session_attrs`.
+pub const SESSION_ATTRIBUTES: [&str; 6] =
+    ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
+
+const STATE: &str = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 'standby'
+    WHEN pg_catalog.current_setting('transaction_read_only') = 'on' THEN 'read-only'
+    ELSE 'read-write' END";
+
+/// The address of one server.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Host {
+    /// Host name, or the folder of a Unix socket.
+    pub name: String,
+    /// The IP address to connect to. If it is empty, the name is resolved.
+    pub address: String,
+    /// Port.
+    pub port: u16,
+}
+
+impl Host {
+    /// Returns `NAME:PORT`, with an IPv6 address in brackets.
+    pub fn with_port(&self) -> String {
+        format!("{}:{}", self.bracketed(), self.port)
+    }
+
+    pub(super) fn bracketed(&self) -> String {
+        let is_ipv6 = self.name.contains(':') && !self.name.starts_with('/');
+        if is_ipv6 { format!("[{}]", self.name) } else { self.name.clone() }
+    }
+}
+
+/// The servers that a login may use, in the order in which they are tried.
+#[derive(Clone)]
+pub struct HostList {
+    hosts: Vec<Host>,
+    /// One of [`SESSION_ATTRIBUTES`], or empty for `any`.
+    wanted: String,
+    /// The server that [`Login::pin_host`] chose. Clones of the list share it.
+    pinned: Arc<OnceLock<Host>>,
+}
+
+impl HostList {
+    /// Builds the list from the keys of the source connector, whose values `text` returns.
+    pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
+        let (names, addresses) = (text("database.hostname"), text("database.hostaddr"));
+        let default_port = port_number(&text("database.port"))?;
+        if !addresses.is_empty() && addresses.split(',').count() != names.split(',').count() {
+            return Err("database.hostaddr must have one address for each host".to_owned());
+        }
+        let mut addresses = addresses.split(',').map(str::trim);
+        let host = |entry: &str| {
+            let (name, port) = match names.contains(',') {
+                true => name_and_port(entry.trim()),
+                false => (entry, None),
+            };
+            let address = addresses.next().unwrap_or_default().to_owned();
+            Host { name: name.to_owned(), address, port: port.unwrap_or(default_port) }
+        };
+        let hosts = names.split(',').map(host).collect();
+        Ok(Self { hosts, wanted: text("database.target.session.attrs"), pinned: Arc::default() })
+    }
+
+    /// Returns the servers.
+    pub fn all(&self) -> &[Host] {
+        &self.hosts
+    }
+
+    /// Returns true if a server in this `state` is the kind that is wanted.
+    fn accepts(&self, state: &str) -> bool {
+        match self.wanted.as_str() {
+            "read-write" => state == "read-write",
+            "read-only" => state != "read-write",
+            "primary" => state != "standby",
+            "standby" | "prefer-standby" => state == "standby",
+            _ => true,
+        }
+    }
+}
+
+/// Splits an entry of a host list. An IPv6 address has a port only if it is in brackets.
+pub(super) fn name_and_port(entry: &str) -> (&str, Option<u16>) {
+    let (name, port) = host_and_port(entry);
+    let is_bare_ipv6 = name.contains(':') && !entry.starts_with(['[', '/']);
+    match port.parse().ok().filter(|_| !is_bare_ipv6) {
+        Some(port) => (name, Some(port)),
+        None => (entry.trim_matches(['[', ']']), None),
+    }
+}
+
+impl Login {
+    fn at(&self, host: &Host) -> Self {
+        let Host { name, address, port } = host.clone();
+        Self { host: name, address, port, ..self.clone() }
+    }
+
+    /// Returns the server that [`Self::pin_host`] chose, if it has chosen one.
+    pub fn pinned_host(&self) -> Option<&Host> {
+        self.hosts.pinned.get()
+    }
+
+    /// Returns this login for the pinned server, or for the first server if none is pinned.
+    pub fn current(&self) -> Self {
+        self.pinned_host().map_or_else(|| self.clone(), |host| self.at(host))
+    }
+
+    /// Returns this login for the first suitable server. Later calls, also on clones, return the
+    /// same server, so that a snapshot and the changes after it never come from different servers.
+    ///
+    /// # Errors
+    /// If no server is suitable, or one rejects the login.
+    pub async fn pin_host(&self) -> Result<Self, LoginError> {
+        if self.pinned_host().is_none() {
+            let Self { host, address, port, .. } = self.find_host().await?;
+            self.hosts.pinned.get_or_init(|| Host { name: host, address, port });
+        }
+        Ok(self.current())
+    }
+
+    /// Returns this login for the first suitable server. The servers share the connection timeout.
+    ///
+    /// # Errors
+    /// If no server is suitable, or one rejects the login.
+    pub async fn find_host(&self) -> Result<Self, LoginError> {
+        let HostList { hosts, wanted, .. } = &self.hosts;
+        if hosts.len() == 1 && matches!(wanted.as_str(), "" | "any" | "prefer-standby") {
+            return Ok(self.clone());
+        }
+        // One share remains for the connection that follows.
+        let share = self.connect_timeout / u32::try_from(hosts.len() + 1).unwrap_or(u32::MAX);
+        let (mut reasons, mut fallback) = (Vec::new(), None);
+        for host in hosts {
+            let login = self.at(host);
+            let reason = match tokio::time::timeout(share, login.state()).await {
+                Ok(Ok(state)) if self.hosts.accepts(&state) => return Ok(login),
+                Ok(Ok(state)) => {
+                    fallback = fallback.or((wanted == "prefer-standby").then_some(login));
+                    format!("{} is a {state} server", host.with_port())
+                }
+                Ok(Err(LoginError::Transport(error))) if error.retry != Retry::Never => error.what,
+                Ok(Err(LoginError::Server(error))) if is_unavailable(&error) => {
+                    format!("{} does not accept connections", host.with_port())
+                }
+                // As in libpq, a rejected login ends the search.
+                Ok(Err(error)) => return Err(error),
+                Err(_) => format!("{} did not respond in time", host.with_port()),
+            };
+            reasons.push(reason);
+        }
+        fallback.ok_or_else(|| {
+            let wanted = if wanted.is_empty() { "any" } else { wanted };
+            LoginError::Transport(connection(format!(
+                "no server is suitable for target_session_attrs={wanted}: {}",
+                reasons.join("; ")
+            )))
+        })
+    }
+
+    /// Logs in, and returns `standby`, `read-only` or `read-write`.
+    async fn state(&self) -> Result<String, LoginError> {
+        let (client, socket) = self.connect(&[]).await?;
+        let query = async move { client.simple_query(STATE).await };
+        // The socket closes when the query has dropped the client.
+        let (messages, _) = tokio::join!(query, socket);
+        let state = |message: &SimpleQueryMessage| match message {
+            SimpleQueryMessage::Row(row) => row.try_get(0).ok().flatten().map(str::to_owned),
+            _ => None,
+        };
+        Ok(messages.map_err(LoginError::Server)?.iter().find_map(state).unwrap_or_default())
+    }
+}
+
+/// Returns true if the server closed the connection, or is starting or stopping.
+fn is_unavailable(error: &tokio_postgres::Error) -> bool {
+    let is_io = std::error::Error::source(error).is_some_and(|cause| cause.is::<std::io::Error>());
+    is_io || error.is_closed() || error.code() == Some(&SqlState::CANNOT_CONNECT_NOW)
+}

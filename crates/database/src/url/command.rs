@@ -1,0 +1,103 @@
+//! Parses the command lines of `psql`, `mysql` and `mariadb`, which hosting providers print as
+//! connection strings.
+
+use super::{DatabaseUrl, Syntax, unwrapped_url};
+
+const UNKNOWN_OPTION: &str = "its command has an option that is not about the connection";
+
+/// Returns the scheme of the client program with which the text begins.
+pub(super) fn scheme(text: &str) -> Option<&'static str> {
+    match text.split_once(char::is_whitespace)?.0 {
+        "psql" => Some("postgres"),
+        "mysql" => Some("mysql"),
+        "mariadb" => Some("mariadb"),
+        _ => None,
+    }
+}
+
+/// Returns the command's options as the parameters of a URL.
+pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
+    let is_psql = scheme == "postgres";
+    let mut words = words(text)?.into_iter().skip(1);
+    let (mut options, mut operands) = (Vec::new(), Vec::new());
+    while let Some(word) = words.next() {
+        let (name, attached) = match (word.strip_prefix("--"), word.strip_prefix('-')) {
+            (Some(long), _) => long.split_once('=').unwrap_or((long, "")),
+            (_, Some(short)) => {
+                let (letter, attached) = short.split_at_checked(1).ok_or(UNKNOWN_OPTION)?;
+                (long_name(letter, is_psql).ok_or(UNKNOWN_OPTION)?, attached)
+            }
+            _ => {
+                operands.push(word);
+                continue;
+            }
+        };
+        let value = match (name, attached) {
+            // These options control the password prompt.
+            ("password" | "no-password", "") => continue,
+            ("ssl" | "skip-ssl" | "ssl-verify-server-cert" | "compress", "") => "true".to_owned(),
+            (_, "") => words.next().ok_or("an option of its command has no value")?,
+            _ => attached.to_owned(),
+        };
+        match name {
+            "dbname" => operands.insert(0, value),
+            "set" => options.extend(value.split_once('=').map(|(name, value)| pair(name, value))),
+            _ => options.push(pair(name, &value)),
+        }
+    }
+    let mut operands = operands.into_iter();
+    let database = operands.next().unwrap_or_default();
+    options.extend(operands.next().filter(|_| is_psql).map(|user| pair("user", &user)));
+    let mut url = match Syntax::of(unwrapped_url(&database)) {
+        Syntax::Url { .. } | Syntax::Keywords if is_psql => DatabaseUrl::parse(&database)?,
+        _ => DatabaseUrl { scheme: scheme.to_owned(), database, ..DatabaseUrl::default() },
+    };
+    // In psql, a connection string overrides the other options.
+    options.retain(|(name, _)| match name.as_str() {
+        "host" => url.host.is_empty(),
+        "port" => url.port.is_empty(),
+        "user" | "username" => url.user.is_empty(),
+        _ => true,
+    });
+    url.parameters.splice(..0, options);
+    Ok(url)
+}
+
+fn pair(name: &str, value: &str) -> (String, String) {
+    (name.to_owned(), value.to_owned())
+}
+
+fn long_name(letter: &str, is_psql: bool) -> Option<&'static str> {
+    Some(match (letter, is_psql) {
+        ("h", _) => "host",
+        ("p", true) | ("P", false) => "port",
+        ("U", true) | ("u", false) => "user",
+        ("d", true) | ("D", false) => "dbname",
+        ("W" | "w", true) | ("p", false) => "password",
+        ("S", false) => "socket",
+        _ => return None,
+    })
+}
+
+/// Splits a command line as a POSIX shell does, without expanding anything.
+fn words(text: &str) -> Result<Vec<String>, String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut letters = text.chars().peekable();
+    while let Some(letter) = letters.next() {
+        let literal = match (letter, quote) {
+            _ if quote == Some(letter) => quote.take().and(None),
+            ('\'' | '"', None) => quote.replace(letter).and(None),
+            ('\\', None) if letters.next_if_eq(&'\n').is_some() => continue,
+            ('\\', None) => letters.next(),
+            ('\\', Some('"')) => letters.next_if(|next| "\"\\$`".contains(*next)).or(Some(letter)),
+            (_, None) if letter.is_whitespace() => {
+                words.extend(word.take());
+                continue;
+            }
+            _ => Some(letter),
+        };
+        word.get_or_insert_default().extend(literal);
+    }
+    words.extend(word);
+    quote.map_or(Ok(words), |_| Err("a quote has no closing quote".to_owned()))
+}

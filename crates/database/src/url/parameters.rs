@@ -1,0 +1,75 @@
+//! Classifies the URL parameters that Highwater does not implement.
+
+use super::DatabaseUrl;
+
+/// Parts of the names of parameters that may select data, or concern TLS or the login.
+const SENSITIVE: &str = "ssl tls cert crypt trust secur auth pass pwd secret token credential \
+    user role login gss krb kerberos jaas iam peer schema searchpath catalog database dbname \
+    socket proxy plugin factory init file";
+
+/// Parts of the names of parameters that tune a driver: its timeouts, pool, caches, logging and
+/// type conversions.
+const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buffer packet size \
+    limit max min idle retr connect conn compress charset encoding collation unicode locale log \
+    debug trace profil verbos metric binary string bool bit int1 number decimal date uuid guid \
+    array json type convert cursor stmt statement quer rows result autocommit autosave transaction \
+    isolation readonly application appname program client balanc failover recheck multi pipelin \
+    stream interpolate escape legacy compat strict version protocol metadata warning error \
+    pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables";
+
+/// Parameters without effect on Highwater that the two lists of name parts would reject.
+const HARMLESS: &str = "logintimeout sockettimeout sslresponsetimeout sslcompression profilesql \
+    allowpublickeyretrieval getserverpublickey allownativepasswords allowcleartextpasswords \
+    enablecleartextplugin allowuservariables persistsecurityinfo localinfile allowlocalinfile \
+    allowloadlocalinfile allowloadlocalinfileinpath allowurlinlocalinfile allowallfiles \
+    useinformationschema nulldatabasemeanscurrent nullcatalogmeanscurrent databaseterm \
+    createdatabaseifnotexist databasemetadatacachefields databasemetadatacachefieldsmib \
+    initialtimeout initialsize loggerfile gsslib gssdelegation krbsrvname kerberosservername \
+    jaaslogin jaasapplicationname replication loc driver adapter flags advisorylocks workaround \
+    disablemariadbdriver permitmysqlscheme schemacachepath";
+
+/// Returns a parameter's name in lower case and without separators, so that `ssl-mode`, `ssl_mode`
+/// and `sslMode` are equal.
+pub(crate) fn normalized(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['-', '_', ' ', '.'], "")
+}
+
+/// Returns true if the parameter's value is a password.
+pub(super) fn is_secret(name: &str) -> bool {
+    let name = normalized(name);
+    ["password", "passwd", "pwd"].iter().any(|end| name.ends_with(end))
+}
+
+/// Reads a boolean in the spellings that drivers accept.
+pub(crate) fn flag(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "1" | "on" | "yes" => Some(true),
+        "false" | "0" | "off" | "no" => Some(false),
+        _ => None,
+    }
+}
+
+/// Accepts a parameter that only tunes another driver.
+///
+/// # Errors
+/// If the parameter is unknown, selects data, or concerns TLS or the login.
+pub(crate) fn ignore(url: &DatabaseUrl, name: &str) -> Result<(), String> {
+    let key = normalized(name);
+    let has_part = |parts: &str| parts.split_whitespace().any(|part| key.contains(part));
+    // "use" and a word that begins with r, as in useReadAheadInput, is not about the user.
+    let is_switch = name.starts_with("useR");
+    let is_harmless = HARMLESS.split_whitespace().any(|known| known == key);
+    match (has_part(SENSITIVE), has_part(TUNING)) {
+        _ if is_harmless || is_switch => Ok(()),
+        (false, true) => Ok(()),
+        _ => Err(format!(
+            "it has {}; Highwater does not support it, and ignores only parameters that tune a driver",
+            url.unknown(name)
+        )),
+    }
+}
+
+/// Returns the error for a known parameter whose value Highwater cannot obey.
+pub(crate) fn cannot_obey(name: &str) -> String {
+    format!("Highwater cannot obey its {name} setting; remove it to connect without it")
+}

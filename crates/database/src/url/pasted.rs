@@ -1,0 +1,42 @@
+//! Removes the text that surrounds a connection string in a `.env` file, a script or source code.
+
+const QUOTES: [(char, char); 6] =
+    [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’'), ('<', '>')];
+
+/// The limit on nested quotes and assignments.
+const MAX_LAYERS: usize = 4;
+
+/// Returns a connection string without the quotes around it, and without an assignment such as
+/// `export DATABASE_URL=` before it.
+pub fn unwrapped_url(text: &str) -> &str {
+    let mut text = text.trim_start_matches('\u{feff}').trim();
+    for _ in 0..MAX_LAYERS {
+        text = unquoted(text).or_else(|| assigned(text)).map_or(text, str::trim);
+    }
+    text
+}
+
+/// Returns the text between quotes. A semicolon, a comma or a comment may follow them.
+fn unquoted(text: &str) -> Option<&str> {
+    QUOTES.iter().find_map(|&(open, close)| {
+        let (inner, after) = text.strip_prefix(open)?.rsplit_once(close)?;
+        let after = after.trim_start_matches([';', ',']).trim_start();
+        (after.is_empty() || after.starts_with('#')).then_some(inner)
+    })
+}
+
+/// Returns the value of `NAME=VALUE` or `NAME: VALUE`, unless `NAME` may be a connection parameter.
+fn assigned(text: &str) -> Option<&str> {
+    let prefixes = ["export ", "set ", "$env:"];
+    let text = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(text).trim();
+    let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
+    let (name, rest) = text.split_at(text.find(|letter| !is_in_name(letter))?);
+    let value = rest.trim_start().strip_prefix('=').or_else(|| rest.strip_prefix(": "))?.trim();
+    let name = name.to_ascii_lowercase();
+    let is_url_name = ["url", "uri", "dsn", "string"].iter().any(|end| name.ends_with(end));
+    let start = value.trim_start_matches(['"', '\'']).split_once("://").map(|(start, _)| start);
+    let is_url = start.is_some_and(|start| {
+        matches!(super::canonical(start).as_str(), "postgres" | "mysql" | "mariadb")
+    });
+    (is_url_name || is_url && !super::parameters::is_secret(&name)).then_some(value)
+}
