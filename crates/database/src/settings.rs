@@ -58,12 +58,12 @@ impl ConnectionSettings {
         // Every value but the password is printed in messages.
         let shown = settings.keys.iter().filter(|(key, _)| *key != "database.password");
         let schemas = settings.schemas.iter().map(|schemas| &schemas.search_path);
-        let mut shown = shown.map(|(_, value)| value).chain([&settings.database]).chain(schemas);
+        let shown = shown.map(|(_, value)| value).chain([&settings.database]).chain(schemas);
         let is_misplaced = |value: &String| {
             let value = value.to_ascii_lowercase();
             ["password=", "pwd=", "://", "\n", "\0"].iter().any(|mark| value.contains(mark))
         };
-        if shown.any(is_misplaced) {
+        if shown.into_iter().any(is_misplaced) {
             return Err("one of its parts contains a password, a URL or a line break; check the \
                         separators between the parts"
                 .to_owned());

@@ -45,7 +45,7 @@ impl Host {
 pub struct HostList {
     hosts: Vec<Host>,
     /// One of [`SESSION_ATTRIBUTES`], or empty for `any`.
-    wanted: String,
+    pub(super) wanted: String,
     /// The server that [`Login::pin_host`] chose. Clones of the list share it.
     pinned: Arc<OnceLock<Host>>,
 }

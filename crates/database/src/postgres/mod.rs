@@ -1,6 +1,7 @@
 //! Connections to PostgreSQL: the transport, TLS in libpq's modes, and `tokio-postgres` on top.
 
 mod channel_binding;
+mod environment;
 mod error;
 mod hosts;
 mod login;
