@@ -145,15 +145,14 @@ impl Endpoint {
         self.settings.schemas.as_ref().map_or_else(|| given.to_vec(), |choice| choice.tables(given))
     }
 
-    /// Returns the format of table names that moves the tables of the one schema that `source`
-    /// selects into this target's schema. Returns `None` if the default names do that, or if a URL
-    /// names no schema.
+    /// Returns the format of table names that puts the tables of `source` into the schema that this
+    /// target's URL names. Returns `None` if it names none, or if the tables keep their schema.
     pub(super) fn table_format(&self, source: &Self) -> Option<String> {
-        let choice = source.settings.schemas.as_ref()?;
-        let ([from], to) = (<[String; 1]>::try_from(choice.names()).ok()?, self.schema()?);
-        let is_moved =
-            choice.parameter != SchemaParameter::SearchPath && from != "public" && from != to;
-        is_moved.then(|| "${source.table}".to_owned())
+        let selection = source.settings.schemas.as_ref();
+        let selection = selection.filter(|choice| choice.parameter != SchemaParameter::SearchPath);
+        let own = selection.map_or_else(|| vec!["public".to_owned()], SchemaChoice::names);
+        let is_kept = source.engine == Engine::Postgres && own.first() == Some(&self.schema()?);
+        self.schema().filter(|_| !is_kept).map(|_| "${source.table}".to_owned())
     }
 
     /// Returns the connection setting `database.NAME`, such as `database.user`, or an empty string

@@ -52,7 +52,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     if let Some(connector) = &arguments.connector {
         wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
     }
-    options.table_format = options.table_format.or_else(|| target.table_format(&source));
+    let url_format = target.table_format(&source);
     let named = source.tables(&arguments.tables);
     let mut endpoints = [source, target];
     let [source, target] = &mut endpoints;
@@ -76,6 +76,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         },
         None => None,
     };
+    options.table_format = options.table_format.or(url_format.filter(|_| pipeline.is_none()));
     let names = target.target_names(&source, options.table_format.as_deref()).await?;
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);

@@ -88,7 +88,12 @@ fn name_parts(qualified: &str) -> Vec<String> {
 /// The parsed value of `collection.name.format`. It is split into schema and table before
 /// placeholders are replaced, so a dot in a substituted name is not a separator.
 #[derive(Clone, Debug)]
-pub(crate) struct NameFormat(Vec<Vec<Piece>>);
+pub(crate) struct NameFormat {
+    parts: Vec<Vec<Piece>>,
+    /// Whether an empty format keeps the source's schema in a PostgreSQL target. Otherwise every
+    /// table is in the connection's default schema.
+    pub(crate) keeps_schema: bool,
+}
 
 #[derive(Clone, Debug)]
 enum Piece {
@@ -120,7 +125,7 @@ impl NameFormat {
         parts.extend(Some(part).filter(|_| !format.trim().is_empty()));
         match parts.len() > 2 || parts.iter().any(Vec::is_empty) {
             true => Err("must have the form TABLE or SCHEMA.TABLE".to_owned()),
-            false => Ok(Self(parts)),
+            false => Ok(Self { parts, keeps_schema: true }),
         }
     }
 
@@ -141,11 +146,11 @@ impl NameFormat {
             Piece::Placeholder(index) => values[index].clone().ok_or(PLACEHOLDERS[index]),
         };
         let part = |pieces: &Vec<Piece>| pieces.iter().map(piece).collect::<Result<String, _>>();
-        let mut parts = self.0.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+        let mut parts = self.parts.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let (schema, table) = match (parts.pop(), source.table.clone(), engine) {
             (Some(table), ..) => (parts.pop(), table),
             (None, None, _) => (None, topic),
-            (None, Some(table), Engine::Postgres) => (schema, table),
+            (None, Some(table), Engine::Postgres) => (schema.filter(|_| self.keeps_schema), table),
             (None, Some(table), Engine::MySql) => match source.schema.as_deref() {
                 None | Some("public" | "dbo") => (None, table),
                 Some(_) if source.connector.as_deref() == Some("oracle") => (None, table),

@@ -39,12 +39,14 @@ pub(crate) struct Target {
     /// True if the list of target tables that differ from their source has changed since the writer
     /// last published it in the status.
     pub(crate) has_new_defects: bool,
+    /// True if the schema in the URL replaces the schemas of the source's tables.
+    pub(crate) has_url_schema: bool,
 }
 
 impl Target {
     pub(crate) async fn connect(settings: &Settings) -> Result<Self> {
         let owner = format!("highwater-sink-{}", Generation::mint());
-        let session = match &settings.address {
+        let mut session = match &settings.address {
             Address::Postgres(login) => {
                 Session::Postgres(Postgres::connect(login, settings, &owner).await?)
             }
@@ -52,8 +54,12 @@ impl Target {
                 Session::MySql(MySql::connect(login, database, settings, &owner).await?)
             }
         };
+        let has_url_schema = match &mut session {
+            Session::Postgres(session) => session.select_schema(settings).await?,
+            Session::MySql(_) => false,
+        };
         let connector = settings.connector.clone();
-        let mut target = Self { session, connector, owner, has_new_defects: false };
+        let mut target = Self { session, connector, owner, has_new_defects: false, has_url_schema };
         target.prepare_own_tables().await?;
         Ok(target)
     }

@@ -68,23 +68,24 @@ impl Postgres {
             setup += "; SET session_replication_role = replica";
         }
         session.query(&setup).await?;
-        session.select_schema(settings).await?;
         Ok(session)
     }
 
-    /// Sets the search path that the URL names.
+    /// Sets the search path that the URL names. Returns true if the URL's schema replaces the schemas
+    /// of the source's tables, which JDBC's `currentSchema` and the default schema never do.
     ///
     /// Release 0.2.0 ignored the parameter `schema`, so a sink that has a checkpoint on the default
     /// search path keeps that path.
-    async fn select_schema(&mut self, settings: &Settings) -> Result<()> {
-        const HOLDER: &str = "SELECT relnamespace::regnamespace FROM pg_class
-            WHERE oid = to_regclass('highwater_offsets') AND has_table_privilege(oid, 'SELECT')";
-        let Some(schemas) = &settings.schema else { return Ok(()) };
+    pub(super) async fn select_schema(&mut self, settings: &Settings) -> Result<bool> {
+        const HOLDER: &str = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE c.oid = to_regclass('highwater_offsets') AND has_table_privilege(c.oid, 'SELECT')";
+        let Some(schemas) = &settings.schema else { return Ok(false) };
+        let (wanted, connector) = (schemas.names().into_iter().next(), &settings.connector);
+        let is_default = wanted == self.query("SELECT current_schema()").await?.concat().pop();
         if schemas.parameter == SchemaParameter::Schema
             && let Some(schema) = self.query(HOLDER).await?.concat().pop()
-            && schema != schemas.search_path
+            && Some(&schema) != wanted.as_ref()
         {
-            let connector = &settings.connector;
             let own =
                 format!("SELECT 1 FROM highwater_offsets WHERE connector = {}", literal(connector));
             if !self.query(&own).await?.is_empty() {
@@ -93,11 +94,12 @@ impl Postgres {
                     schema,
                     "the parameter schema of connection.url is ignored, because the sink already writes to another schema"
                 );
-                return Ok(());
+                return Ok(false);
             }
         }
         let path = literal(&schemas.search_path);
-        self.query(&format!("SELECT set_config('search_path', {path}, false)")).await.map(drop)
+        self.query(&format!("SELECT set_config('search_path', {path}, false)")).await?;
+        Ok(wanted.is_some() && !is_default && schemas.parameter != SchemaParameter::CurrentSchema)
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {

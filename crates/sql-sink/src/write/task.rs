@@ -200,7 +200,9 @@ impl Run {
 impl SinkTask for SqlSinkTask {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
         self.context = Some(context);
-        self.target = Some(Target::connect(&self.settings).await?);
+        let target = Target::connect(&self.settings).await?;
+        Arc::make_mut(&mut self.settings).name_format.keeps_schema = !target.has_url_schema;
+        self.target = Some(target);
         Ok(())
     }
 

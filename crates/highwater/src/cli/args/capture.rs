@@ -14,8 +14,8 @@ Examples:
   highwater capture mysql://app@db.example.com/shop?ssl-mode=required
   highwater capture sqlserver://app@db.example.com/Shop?trustServerCertificate=true
   highwater capture postgres://app@localhost/shop --print > shop.json
-The password comes from the URL, from PGPASSWORD, MYSQL_PWD or SQLCMDPASSWORD, or from a prompt.
-Other users of the machine can see a password in the URL.";
+The password comes from the URL, from PGPASSWORD, MYSQL_PWD or SQLCMDPASSWORD, from ~/.pgpass
+or ~/.my.cnf, or from a prompt. Other users of the machine can see a password in the URL.";
 
 /// `highwater capture`
 #[derive(Debug, Args)]

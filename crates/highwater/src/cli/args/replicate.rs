@@ -7,8 +7,9 @@ use clap::{Args, ValueEnum};
 use super::capture::ForegroundArguments;
 
 pub(super) const PASSWORDS: &str = "\
-A password comes from the URL, from PGPASSWORD or MYSQL_PWD, or from a prompt. For the target,
-HIGHWATER_TARGET_PASSWORD overrides those variables. Other users of the machine can see a password in a URL.";
+A password comes from the URL, from PGPASSWORD or MYSQL_PWD, from ~/.pgpass or ~/.my.cnf, or from a prompt.
+For the target, HIGHWATER_TARGET_PASSWORD overrides those variables and files. Other users of the machine can see
+a password in a URL.";
 
 const REPLICATE_EXAMPLES: &str = "\
 Examples:
