@@ -1,11 +1,13 @@
-//! Looks up converters by class name: the self-contained ones, Avro with its registry, and
+//! Looks up converters by class name: the self-contained ones, those with a schema registry, and
 //! CloudEvents.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use highwater_config::{ConfigKey, Problem, nearest};
 
+use crate::apicurio::{self, ApicurioConverter, Language};
 use crate::avro_converter::{self, AVRO_CONVERTER, AvroConverter};
 use crate::cloud_events::{self, CLOUD_EVENTS_CONVERTER, CloudEventsConverter};
 use crate::error::DataError;
@@ -33,13 +35,17 @@ pub enum Converter {
     Avro(Box<AvroConverter>),
     /// `io.debezium.converters.CloudEventsConverter`, which only writes values.
     CloudEvents(Box<CloudEventsConverter>),
+    /// Apicurio's `AvroConverter` or `ExtJsonConverter`.
+    Apicurio(Box<ApicurioConverter>),
 }
 
 /// Returns the class names of the converters available for a role.
 pub fn converters(role: Role) -> Vec<&'static str> {
     let also = if role == Role::Header { SIMPLE_HEADER_CONVERTER } else { AVRO_CONVERTER };
     let of_values = (role == Role::Value).then_some(CLOUD_EVENTS_CONVERTER);
-    PLAIN_CONVERTERS.iter().copied().chain([also]).chain(of_values).collect()
+    let apicurio = [apicurio::AVRO_CLASS, apicurio::JSON_CLASS];
+    let apicurio = apicurio.into_iter().filter(|_| role != Role::Header);
+    PLAIN_CONVERTERS.iter().copied().chain([also]).chain(of_values).chain(apicurio).collect()
 }
 
 /// Returns a converter's configuration keys, without a prefix such as `value.converter.`. Returns
@@ -49,6 +55,8 @@ pub fn converter_keys(class: &str) -> Option<Vec<ConfigKey>> {
         Some(avro_converter::keys())
     } else if is_cloud_events(class) {
         Some(cloud_events::options::all_keys())
+    } else if let Some(language) = Language::of_class(class) {
+        Some(apicurio::options::keys(language))
     } else {
         plain::keys(class)
     }
@@ -72,6 +80,8 @@ fn options_of(class: &str) -> Vec<&'static str> {
         options.extend(avro_converter::options());
     } else if is_cloud_events(class) {
         options.extend(cloud_events::options::names());
+    } else if let Some(language) = Language::of_class(class) {
+        options.extend(apicurio::options::names(language));
     } else {
         options.extend(plain::keys(class).unwrap_or_default().iter().map(|key| key.name));
     }
@@ -83,7 +93,9 @@ fn options_of(class: &str) -> Vec<&'static str> {
 /// [`idle_options`].
 pub fn unknown_options(options: &BTreeMap<String, String>, prefix: &str) -> Vec<Problem> {
     let known: Vec<_> = converters(Role::Value).into_iter().flat_map(options_of).collect();
-    let unknown = options.keys().filter(|name| !known.contains(&name.as_str()));
+    let unknown = options.keys().filter(|name| {
+        !known.contains(&name.as_str()) && !apicurio::options::MISSPELT.contains(&name.as_str())
+    });
     let message = |name: &String| match nearest(name, known.iter().copied()) {
         Some(right) => format!("is not a converter option; did you mean {prefix}{right}?"),
         None => "is not a converter option".to_owned(),
@@ -113,6 +125,10 @@ impl Converter {
         if is_cloud_events(class) && role == Role::Value {
             return CloudEventsConverter::new(options)
                 .map(|converter| Self::CloudEvents(Box::new(converter)));
+        }
+        if let Some(language) = Language::of_class(class).filter(|_| role != Role::Header) {
+            return ApicurioConverter::new(language, options, role)
+                .map(|converter| Self::Apicurio(Box::new(converter)));
         }
         let avro = is_avro(class);
         if avro && role != Role::Header {
@@ -164,6 +180,43 @@ impl Converter {
             Self::CloudEvents(converter) => {
                 Box::pin(converter.write(topic, headers, schema, value)).await
             }
+            Self::Apicurio(converter) => {
+                Box::pin(converter.write(topic, schema, value, None)).await
+            }
+        }
+    }
+
+    /// Like [`Self::write_with_headers`], but the converter may append record headers to `added`.
+    /// Apicurio's Avro converter puts the schema's id there.
+    ///
+    /// # Errors
+    /// As [`Self::write_with_headers`].
+    pub async fn write_record(
+        &self,
+        topic: &str,
+        headers: &[Header],
+        part: &SchemaAndValue,
+        added: &mut Vec<(Cow<'static, str>, Bytes)>,
+    ) -> Result<Option<Bytes>, DataError> {
+        let (schema, value) = (part.schema.as_ref(), &part.value);
+        match self {
+            Self::Apicurio(converter) => {
+                Box::pin(converter.write(topic, schema, value, Some(added))).await
+            }
+            _ => self.write_with_headers(topic, headers, schema, value).await,
+        }
+    }
+
+    /// Returns true if the converter itself writes and reads the record header of this name.
+    pub fn owns_header(&self, name: &str) -> bool {
+        matches!(self, Self::Apicurio(converter) if converter.owns_header(name))
+    }
+
+    /// Returns the name of the option that holds the address of the converter's schema registry.
+    pub const fn registry_option(&self) -> &'static str {
+        match self {
+            Self::Apicurio(_) => apicurio::options::URL,
+            _ => avro_converter::URL,
         }
     }
 
@@ -173,7 +226,22 @@ impl Converter {
     /// Fails if this converter cannot read the bytes, or if the registry does not know their
     /// schema.
     pub async fn read(&self, bytes: Option<&Bytes>) -> Result<SchemaAndValue, DataError> {
+        self.read_record(bytes, &[]).await
+    }
+
+    /// Like [`Self::read`], with the record's headers, which may hold the schema's id.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn read_record(
+        &self,
+        bytes: Option<&Bytes>,
+        headers: &[(String, Bytes)],
+    ) -> Result<SchemaAndValue, DataError> {
         match self {
+            Self::Apicurio(converter) => {
+                Box::pin(converter.read(bytes.map(AsRef::as_ref), headers)).await
+            }
             Self::Plain(converter) => converter.to_connect(bytes),
             Self::Avro(converter) => converter.to_connect(bytes.map(AsRef::as_ref)).await,
             Self::CloudEvents(_) => Err(DataError::unfit(

@@ -16,6 +16,7 @@
 
 #![forbid(unsafe_code)]
 
+mod apicurio;
 mod avro;
 mod avro_converter;
 mod cache;
@@ -38,6 +39,7 @@ mod schema;
 pub mod text;
 mod value;
 
+pub use apicurio::ApicurioConverter;
 pub use avro::AvroSchema;
 pub use avro_converter::{AVRO_CONVERTER, AvroConverter};
 pub use cache::SchemaMemo;

@@ -8,6 +8,7 @@ mod definition;
 mod encode;
 mod node;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::error::DataError;
@@ -30,7 +31,15 @@ impl AvroSchema {
     /// Fails if the schema is invalid or has no Connect equivalent, such as a recursive type or a
     /// field of type null.
     pub fn parse(text: &str) -> Result<Self, DataError> {
-        Ok(Self { root: node::parse(text)?, text: text.into() })
+        Self::linked(text, HashMap::new())
+    }
+
+    /// Parses a schema that uses types which `references` defines, by full name.
+    pub(crate) fn linked(
+        text: &str,
+        references: HashMap<String, serde_json::Value>,
+    ) -> Result<Self, DataError> {
+        Ok(Self { root: node::parse(text, references)?, text: text.into() })
     }
 
     /// Returns the Avro schema for a Connect schema.
@@ -39,9 +48,7 @@ impl AvroSchema {
     /// Fails if Avro cannot represent the schema, for example because of an invalid name or two
     /// different structs with one name.
     pub fn of(schema: &Schema) -> Result<Self, DataError> {
-        let text = definition::of(schema)?.to_string();
-        let root = node::parse(&text)?;
-        Ok(Self { root, text: text.into() })
+        Self::parse(&definition::of(schema)?.to_string())
     }
 
     /// Returns the schema's JSON text.

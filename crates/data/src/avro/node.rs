@@ -90,17 +90,22 @@ impl Node {
     }
 }
 
-/// Parses the JSON of a schema.
-pub(super) fn parse(text: &str) -> Result<Arc<Node>, DataError> {
+/// Parses the JSON of a schema. `references` defines, by full name, the types that the schema uses
+/// without defining them.
+pub(super) fn parse(text: &str, references: HashMap<String, Json>) -> Result<Arc<Node>, DataError> {
     let json = serde_json::from_str(text)
         .map_err(|error| DataError::unfit(format!("the Avro schema is not valid JSON: {error}")))?;
-    Parser::default().node(&json, "")
+    Parser { references, ..Parser::default() }.node(&json, "")
 }
 
 /// The parser's table of named types. An entry is `None` while its type is being parsed.
 #[derive(Default)]
 struct Parser {
     names: HashMap<String, Option<Arc<Node>>>,
+    /// The referenced types that have not been used yet.
+    references: HashMap<String, Json>,
+    /// The number of types that enclose the one being parsed.
+    nesting: usize,
 }
 
 type Parsed = Result<Arc<Node>, DataError>;
@@ -111,6 +116,17 @@ fn unfit(what: impl Into<String>) -> DataError {
 
 impl Parser {
     fn node(&mut self, json: &Json, namespace: &str) -> Parsed {
+        // The JSON parser limits the depth of one text, but references chain several texts.
+        if self.nesting > 2 * DEEPEST {
+            return Err(unfit(format!("the Avro schema is nested deeper than {DEEPEST} levels")));
+        }
+        self.nesting += 1;
+        let parsed = self.nested(json, namespace);
+        self.nesting -= 1;
+        parsed
+    }
+
+    fn nested(&mut self, json: &Json, namespace: &str) -> Parsed {
         match json {
             Json::String(name) => self.named(name, &Members::new(), namespace),
             Json::Array(branches) => self.union(branches, namespace),
@@ -150,7 +166,10 @@ impl Parser {
                     Some(None) => Err(unfit(format!(
                         "the Avro type {full:?} is recursive and cannot be converted to a Connect schema"
                     ))),
-                    None => Err(unfit(format!("the Avro type {full:?} is not defined"))),
+                    None => match self.references.remove(&full) {
+                        Some(definition) => self.node(&definition, ""),
+                        None => Err(unfit(format!("the Avro type {full:?} is not defined"))),
+                    },
                 }
             }
         }

@@ -158,6 +158,22 @@ impl JsonConverter {
         Ok(SchemaAndValue { schema, value })
     }
 
+    /// Deserializes a payload whose schema is given separately, as JSON text.
+    pub(crate) fn with_schema(
+        &self,
+        schema: &str,
+        payload: &[u8],
+    ) -> Result<SchemaAndValue, DataError> {
+        let (schema, replaces) = (self.schema_of(schema)?, self.options.replace_null_with_default);
+        let value = read::value(schema.as_ref(), Some(&parse(payload)?), replaces)?;
+        Ok(SchemaAndValue { schema, value })
+    }
+
+    /// Parses the JSON text of a schema. Returns `None` for null.
+    pub(crate) fn parse_schema(text: &str) -> Result<Option<Schema>, DataError> {
+        read_schema::schema(&parse(text.as_bytes())?, false)
+    }
+
     fn schema_of(&self, text: &str) -> Result<Option<Schema>, DataError> {
         if let Some(schema) = self.read.lock().get(text) {
             return Ok(Some(schema.clone()));

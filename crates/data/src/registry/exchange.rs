@@ -8,11 +8,19 @@ use highwater_net::http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYP
 use highwater_net::http::{Client, HttpError, Method, Request, StatusCode};
 use highwater_net::tls::rustls::RootCertStore;
 use highwater_net::tls::{self, ClientConfig, Verification, pem};
-use serde_json::Value as Json;
 
 use super::server::Server;
 
-const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// A request to a registry.
+pub(super) struct Call {
+    pub(super) method: Method,
+    /// The path and query, relative to the server's URL.
+    pub(super) path: String,
+    /// The media type of the body and of the expected response.
+    pub(super) media_type: &'static str,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Option<String>,
+}
 
 /// Builds a TLS configuration that trusts the certificate authorities in `file`, or else those of
 /// the operating system.
@@ -46,23 +54,25 @@ fn read_roots(file: &str) -> std::io::Result<RootCertStore> {
 pub(super) async fn send(
     client: &Client,
     server: &Server,
-    method: Method,
-    path: &str,
-    body: Option<&Json>,
+    call: &Call,
 ) -> Result<(StatusCode, Bytes), String> {
+    let Call { method, path, media_type, headers, body } = call;
     let mut request = Request::builder()
-        .method(method)
+        .method(method.clone())
         .uri(format!("{server}{path}"))
         .header(HOST, format!("{}:{}", server.host, server.port))
-        .header(ACCEPT, MEDIA_TYPE)
+        .header(ACCEPT, *media_type)
         .header(CONNECTION, "close");
     if let Some(login) = &server.login {
         request = request.header(AUTHORIZATION, login.header());
     }
     if body.is_some() {
-        request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+        request = request.header(CONTENT_TYPE, *media_type);
     }
-    let body = body.map(Json::to_string).unwrap_or_default();
+    for (name, value) in headers {
+        request = request.header(*name, value);
+    }
+    let body = body.clone().unwrap_or_default();
     let request = request.body(body.into()).map_err(|error| error.to_string())?;
     let response = client.send(request).await.map_err(|error| match error {
         HttpError::Connect(cause) | HttpError::Alert(cause) | HttpError::Interrupted(cause) => {

@@ -1,19 +1,24 @@
-//! A client of Confluent's schema registry API. It looks up a schema's id and an id's schema. The
-//! converter caches both, so each request can use a new connection. It may use only `error`.
+//! A client of Confluent's schema registry API, and in `apicurio` of Apicurio's. It looks up a
+//! schema's id and an id's schema. The converters cache both, so each request can use a new
+//! connection. It may use only `error`.
 
+pub(crate) mod apicurio;
 mod exchange;
 mod server;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use highwater_net::Backoff;
 use highwater_net::http::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use crate::error::DataError;
 
+use exchange::Call;
 pub(crate) use server::{Login, Server};
 
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// The timeouts of a request, and its retries.
@@ -84,14 +89,29 @@ impl Registry {
         text.map(ToOwned::to_owned).ok_or_else(|| strange(&path, "no schema"))
     }
 
-    /// Sends a request to each server in turn, with retries, and returns the first definite
-    /// response.
+    /// Sends a request of Confluent's API, and parses the response.
     async fn call(
         &self,
         method: Method,
         path: &str,
         body: Option<&Json>,
     ) -> Result<Json, DataError> {
+        let (headers, body) = (Vec::new(), body.map(Json::to_string));
+        let call = Call { method, path: path.to_owned(), media_type: MEDIA_TYPE, headers, body };
+        serde_json::from_slice(&self.body(&call).await?).map_err(|_| strange(path, "invalid JSON"))
+    }
+
+    /// Returns the body of a successful response.
+    async fn body(&self, call: &Call) -> Result<Bytes, DataError> {
+        match self.respond(call).await? {
+            (status, text) if status.is_success() => Ok(text),
+            (status, text) => Err(rejected(call, status, &text)),
+        }
+    }
+
+    /// Sends a request to each server in turn, with retries, and returns the first definite
+    /// response.
+    async fn respond(&self, call: &Call) -> Result<(StatusCode, Bytes), DataError> {
         let mut backoff = self.backoff.clone();
         let mut why = String::new();
         for attempt in 0..=self.retries {
@@ -99,14 +119,10 @@ impl Registry {
                 backoff.wait().await;
             }
             for server in &self.servers {
-                let asked = format!("{method} {path}");
-                why = match exchange::send(&self.client, server, method.clone(), path, body).await {
+                let asked = format!("{} {}", call.method, call.path);
+                why = match exchange::send(&self.client, server, call).await {
                     Err(error) => {
                         format!("the schema registry {server} did not respond to {asked}: {error}")
-                    }
-                    Ok((status, text)) if status.is_success() => {
-                        return serde_json::from_slice(&text)
-                            .map_err(|_| strange(path, "invalid JSON"));
                     }
                     Ok((status, text)) if passes(status) => {
                         format!(
@@ -114,16 +130,17 @@ impl Registry {
                             said(status, &text)
                         )
                     }
-                    Ok((status, text)) => {
-                        let said = said(status, &text);
-                        let what = format!("the schema registry rejected {asked} with {said}");
-                        return Err(DataError::RegistryRefused(what));
-                    }
+                    Ok(response) => return Ok(response),
                 };
             }
         }
         Err(DataError::RegistryUnreachable(why))
     }
+}
+
+fn rejected(call: &Call, status: StatusCode, text: &[u8]) -> DataError {
+    let (Call { method, path, .. }, said) = (call, said(status, text));
+    DataError::RegistryRefused(format!("the schema registry rejected {method} {path} with {said}"))
 }
 
 /// Returns true for a status that is worth retrying.
@@ -138,7 +155,8 @@ fn said(status: StatusCode, text: &[u8]) -> String {
     let number = status.as_u16();
     let Ok(json) = serde_json::from_slice::<Json>(text) else { return number.to_string() };
     let code = json.get("error_code").and_then(Json::as_u64).unwrap_or_default();
-    let message = json.get("message").and_then(Json::as_str).unwrap_or_default();
+    let message =
+        json.get("message").or(json.get("title")).and_then(Json::as_str).unwrap_or_default();
     let message: String =
         message.chars().take(LONGEST).map(|c| if c.is_control() { ' ' } else { c }).collect();
     format!("{number} (code {code}): {message}")

@@ -128,6 +128,9 @@ impl ConversionChain {
         let value = self.value.read(record.value.as_ref(), record).await?;
         let mut headers = Vec::with_capacity(record.headers.len());
         for (name, bytes) in &record.headers {
+            if self.key.converter.owns_header(name) || self.value.converter.owns_header(name) {
+                continue;
+            }
             let value = self.header.read(Some(bytes), record).await?;
             headers.push(Header { name: name.as_str().into(), value });
         }
@@ -147,11 +150,11 @@ impl ConversionChain {
         let mut headers = Vec::with_capacity(record.headers.len());
         for Header { name, value } in &record.headers {
             // The writer has no null headers, so such a header is left out.
-            let bytes = self.header.write(topic, &[], value).await?;
+            let bytes = self.header.write(topic, &[], value, &mut headers).await?;
             headers.extend(bytes.map(|bytes| (Cow::Owned(name.as_ref().to_owned()), bytes)));
         }
-        let key = self.key.write(topic, &[], &record.key).await?;
-        let value = self.value.write(topic, &record.headers, &record.value).await?;
+        let key = self.key.write(topic, &[], &record.key, &mut headers).await?;
+        let value = self.value.write(topic, &record.headers, &record.value, &mut headers).await?;
         Ok(OutgoingRecord {
             topic: topic.clone(),
             partition: record.partition,
@@ -186,7 +189,7 @@ impl RoleConverter {
         bytes: Option<&Bytes>,
         record: &LogRecord,
     ) -> Result<SchemaAndValue, Box<Failure>> {
-        self.converter.read(bytes).await.map_err(|error| {
+        self.converter.read_record(bytes, &record.headers).await.map_err(|error| {
             let LogRecord { from, offset, .. } = record;
             self.failed(
                 format!("the {} of record {from}@{offset} cannot be read", self.name()),
@@ -200,11 +203,9 @@ impl RoleConverter {
         topic: &str,
         headers: &[Header],
         value: &SchemaAndValue,
+        added: &mut Vec<(Cow<'static, str>, Bytes)>,
     ) -> Result<Option<Bytes>, Box<Failure>> {
-        let written = self
-            .converter
-            .write_with_headers(topic, headers, value.schema.as_ref(), &value.value)
-            .await;
+        let written = self.converter.write_record(topic, headers, value, added).await;
         written.map_err(|error| self.not_written(topic, &error))
     }
 
@@ -227,7 +228,8 @@ impl RoleConverter {
             let remedy = if matches!(error, DataError::RegistryRefused(_)) {
                 format!(
                     "fix the subject in the registry and restart the connector, or correct \
-                     {key}.schema.registry.url and the converter's credentials"
+                     {key}.{} and the converter's credentials",
+                    self.converter.registry_option()
                 )
             } else {
                 format!("set {key} and its options to match the data, then restart the connector")

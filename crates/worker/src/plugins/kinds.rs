@@ -43,7 +43,8 @@ pub(crate) fn resolved<'a>(classes: &'a [String], named: &str) -> Option<&'a str
         let simple = full.rsplit('.').next().unwrap_or_default();
         full.as_str() == named || simple == named || simple.strip_suffix("Converter") == Some(named)
     };
-    classes.iter().find(is_meant).map(String::as_str)
+    // The simple name AvroConverter means Confluent's class, which sorts after Apicurio's.
+    classes.iter().rfind(is_meant).map(String::as_str)
 }
 
 /// Returns a converter's keys without their prefix, or `None` if `class` is not a converter.

@@ -1,0 +1,296 @@
+//! Apicurio's `AvroConverter` and `ExtJsonConverter`, which keep their schemas in Apicurio Registry.
+//! Uses `avro`, `json` and `registry`.
+
+mod framing;
+pub(crate) mod options;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_config::Problem;
+use parking_lot::Mutex;
+
+use crate::avro::AvroSchema;
+use crate::cache::Cache;
+use crate::converter::Role;
+use crate::error::DataError;
+use crate::json::JsonConverter;
+use crate::logical;
+use crate::registry::apicurio::{Apicurio, Artifact, SchemaId};
+use crate::schema::{Schema, Type};
+use crate::value::{SchemaAndValue, Value};
+
+use framing::JsonRecord;
+use options::Options;
+
+/// The class name of Apicurio's Avro converter.
+pub(crate) const AVRO_CLASS: &str = "io.apicurio.registry.utils.converter.AvroConverter";
+
+/// The class name of Apicurio's JSON converter.
+pub(crate) const JSON_CLASS: &str = "io.apicurio.registry.utils.converter.ExtJsonConverter";
+
+/// The number of schemas that are cached in each direction.
+const CACHED_SCHEMAS: usize = 1_000;
+
+/// The language of a converter's data and schemas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Language {
+    Avro,
+    /// JSON data, with schemas in the notation of Kafka Connect's `JsonConverter`.
+    Json,
+}
+
+impl Language {
+    /// Returns the language of a converter class, or `None` if the class is not Apicurio's.
+    pub(crate) fn of_class(class: &str) -> Option<Self> {
+        match class {
+            AVRO_CLASS => Some(Self::Avro),
+            JSON_CLASS | "ExtJsonConverter" | "ExtJson" => Some(Self::Json),
+            _ => None,
+        }
+    }
+}
+
+/// A schema in the form in which the registry stores it.
+#[derive(Clone, Debug)]
+enum Stored {
+    Avro(AvroSchema),
+    Json(Arc<str>),
+}
+
+impl Stored {
+    fn text(&self) -> &Arc<str> {
+        match self {
+            Self::Avro(avro) => avro.text(),
+            Self::Json(text) => text,
+        }
+    }
+
+    /// Returns the equivalent Connect schema, if there is one.
+    fn connect(&self) -> Option<Schema> {
+        match self {
+            Self::Avro(avro) => avro.schema().cloned(),
+            Self::Json(text) => JsonConverter::parse_schema(text).ok()?,
+        }
+    }
+}
+
+/// The registered schema with which values of a Connect schema are written.
+#[derive(Clone, Debug)]
+struct Registered {
+    id: SchemaId,
+    stored: Stored,
+}
+
+/// A converter between Connect values and Avro or JSON, with schemas in Apicurio Registry.
+#[derive(Debug)]
+pub struct ApicurioConverter {
+    language: Language,
+    options: Options,
+    client: Apicurio,
+    json_writer: JsonConverter,
+    json_reader: JsonConverter,
+    /// Registered schemas by topic and schema identity. Each entry holds its Connect schema, so
+    /// that the identity cannot be reused.
+    by_identity: Mutex<Cache<(String, usize), (Schema, Registered)>>,
+    /// Registered schemas by topic and text. Some transforms build a new schema for every record.
+    by_text: Mutex<Cache<(String, Arc<str>), Registered>>,
+    by_id: Mutex<Cache<SchemaId, Stored>>,
+}
+
+impl ApicurioConverter {
+    pub(crate) fn new(
+        language: Language,
+        given: &BTreeMap<String, String>,
+        role: Role,
+    ) -> Result<Self, Vec<Problem>> {
+        let options = Options::new(given, language, role)?;
+        let json = |has_schemas| {
+            JsonConverter::new(options.json(has_schemas))
+                .map_err(|error| vec![Problem::new("", error.to_string())])
+        };
+        Ok(Self {
+            language,
+            client: options.client()?,
+            json_writer: json(false)?,
+            json_reader: json(true)?,
+            options,
+            by_identity: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+            by_text: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+            by_id: Mutex::new(Cache::new(CACHED_SCHEMAS)),
+        })
+    }
+
+    /// Returns true if the converter itself writes and reads the record header of this name.
+    pub(crate) fn owns_header(&self, name: &str) -> bool {
+        self.language == Language::Avro && self.options.framing.owns(name)
+    }
+
+    /// Serializes a value. Without `headers`, an Avro schema's id always precedes the data.
+    pub(crate) async fn write(
+        &self,
+        topic: &str,
+        schema: Option<&Schema>,
+        value: &Value,
+        headers: Option<&mut Vec<(Cow<'static, str>, Bytes)>>,
+    ) -> Result<Option<Bytes>, DataError> {
+        let schema = match (schema, value.is_null()) {
+            (None, true) => return Ok(None),
+            (None, false) => {
+                return Err(DataError::unfit(
+                    "the value has no schema, but the registry needs one",
+                ));
+            }
+            (Some(schema), true) if !schema.is_optional() => {
+                return Err(DataError::unfit("a required value is null"));
+            }
+            (Some(_), true) if self.language == Language::Avro => return Ok(None),
+            (Some(schema), _) => schema,
+        };
+        let key = (topic.to_owned(), schema.identity());
+        let known = self.by_identity.lock().get(&key).map(|(_, registered)| registered.clone());
+        let Registered { id, stored } = match known {
+            Some(registered) => registered,
+            None => {
+                // Boxed, so that the futures of records that need no registry stay small.
+                let registered = Box::pin(self.registered(topic, schema)).await?;
+                self.by_identity.lock().put(key, (schema.clone(), registered.clone()));
+                registered
+            }
+        };
+        let Stored::Avro(avro) = stored else {
+            let payload = self.json_writer.from_connect(Some(schema), value)?.unwrap_or_default();
+            return Ok(Some(JsonRecord::write(id, &payload).into()));
+        };
+        let mut data = Vec::new();
+        self.options.framing.write(id, headers, &mut data)?;
+        avro.append(value, true, &mut data)?;
+        Ok(Some(data.into()))
+    }
+
+    async fn registered(&self, topic: &str, schema: &Schema) -> Result<Registered, DataError> {
+        let own = match self.language {
+            Language::Avro => Stored::Avro(AvroSchema::of(schema)?),
+            Language::Json => Stored::Json(JsonConverter::schema_json(schema)?.into()),
+        };
+        let key = (topic.to_owned(), Arc::clone(own.text()));
+        let known = self.by_text.lock().get(&key).cloned();
+        if let Some(registered) = known {
+            return Ok(registered);
+        }
+        let artifact = self.options.artifact(topic, schema);
+        let registered = match self.options.registers() {
+            true => self.register(&artifact, own).await?,
+            false => self.look_up(&artifact, &own).await?,
+        };
+        self.by_text.lock().put(key, registered.clone());
+        Ok(registered)
+    }
+
+    /// Registers a schema, unless the artifact's latest version is the same schema in other words.
+    ///
+    /// Apicurio's own converter spells a schema differently. A new id would change the bytes of
+    /// keys that carry it, and so their partitions.
+    async fn register(&self, artifact: &Artifact, own: Stored) -> Result<Registered, DataError> {
+        let kind = self.options.framing.kind;
+        if let Some(id) = self.client.ids_of(artifact).await?.map(|ids| ids.of_kind(kind)) {
+            match self.stored(id).await {
+                Ok(stored) if stored.connect() == own.connect() => {
+                    return Ok(Registered { id, stored });
+                }
+                Ok(_) | Err(DataError::Unfit(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let id = self.client.register(artifact, own.text()).await?.of_kind(kind);
+        Ok(Registered { id, stored: own })
+    }
+
+    /// Finds the version of an artifact that the options select, and checks that it describes
+    /// values of the schema `own`.
+    async fn look_up(&self, artifact: &Artifact, own: &Stored) -> Result<Registered, DataError> {
+        let mut ids = match self.options.fixes_version() {
+            true => None,
+            false => self.client.search(artifact, own.text()).await?,
+        };
+        if ids.is_none() {
+            ids = self.client.ids_of(artifact).await?;
+        }
+        if let Some(id) = ids.map(|ids| ids.of_kind(self.options.framing.kind)) {
+            let stored = self.stored(id).await?;
+            if is_alike(stored.connect().as_ref(), own.connect().as_ref()) {
+                return Ok(Registered { id, stored });
+            }
+        }
+        Err(DataError::RegistryRefused(format!(
+            "artifact {} in group {} does not have the record's schema, and \
+             apicurio.registry.auto-register is false",
+            artifact.id, artifact.group
+        )))
+    }
+
+    async fn stored(&self, id: SchemaId) -> Result<Stored, DataError> {
+        let known = self.by_id.lock().get(&id).cloned();
+        if let Some(stored) = known {
+            return Ok(stored);
+        }
+        let text = Box::pin(self.client.schema_of(id)).await?;
+        let stored = match self.language {
+            Language::Json => Stored::Json(text.into()),
+            Language::Avro => Stored::Avro(match AvroSchema::parse(&text) {
+                Ok(avro) => avro,
+                Err(_) => AvroSchema::linked(&text, Box::pin(self.client.references(id)).await?)?,
+            }),
+        };
+        self.by_id.lock().put(id, stored.clone());
+        Ok(stored)
+    }
+
+    /// Deserializes a value. `headers` are those of its record.
+    pub(crate) async fn read(
+        &self,
+        data: Option<&[u8]>,
+        headers: &[(String, Bytes)],
+    ) -> Result<SchemaAndValue, DataError> {
+        let Some(data) = data else { return Ok(SchemaAndValue::default()) };
+        let framing = self.options.framing;
+        let (id, payload) = match self.language {
+            Language::Avro => framing.read(headers, data)?,
+            Language::Json => {
+                let JsonRecord { schema_id, payload } = JsonRecord::read(data)?;
+                (SchemaId { kind: framing.kind, number: schema_id }, payload.get().as_bytes())
+            }
+        };
+        match self.stored(id).await? {
+            Stored::Avro(avro) => avro.decode(payload),
+            Stored::Json(schema) => self.json_reader.with_schema(&schema, payload),
+        }
+    }
+}
+
+/// Returns true if two schemas have the same fields, types and units. Their documentation, their
+/// defaults and the names of their structs may differ.
+fn is_alike(left: Option<&Schema>, right: Option<&Schema>) -> bool {
+    let (Some(left), Some(right)) = (left, right) else { return false };
+    left.is_optional() == right.is_optional()
+        && match (left.kind(), right.kind()) {
+            (Type::Struct(own), Type::Struct(other)) => {
+                own.len() == other.len()
+                    && own.iter().zip(other.iter()).all(|(own, other)| {
+                        own.name == other.name && is_alike(Some(&own.schema), Some(&other.schema))
+                    })
+            }
+            (Type::Array(own), Type::Array(other)) => is_alike(own.as_ref(), other.as_ref()),
+            (Type::Map(own_keys, own), Type::Map(other_keys, other)) => {
+                is_alike(own_keys.as_ref(), other_keys.as_ref())
+                    && is_alike(own.as_ref(), other.as_ref())
+            }
+            (own, other) => {
+                own == other
+                    && left.name() == right.name()
+                    && logical::scale(left).ok() == logical::scale(right).ok()
+            }
+        }
+}
