@@ -1,6 +1,6 @@
 //! The [`Change`] type, in which every database source reports a row change, DDL or snapshot event.
 
-use crate::schema::{SchemaChange, TableSchema};
+use crate::schema::{Mask, SchemaChange, TableSchema};
 
 /// One column of a row image. Values borrow from the source's read buffer or from a [`Scratch`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -146,6 +146,26 @@ impl<R: Copy> Op<'_, R> {
             Self::Delete(before) => (Some(before), None),
             _ => (None, None),
         }
+    }
+}
+
+impl<R: Row> Op<'_, R> {
+    /// Returns true for an update that provably changes neither the key nor a delivered value.
+    /// `skip.messages.without.change` leaves out such an update.
+    pub fn changes_nothing(&self, table: &TableSchema) -> bool {
+        let Self::Update { before: Some(before), after, key_changed: false } = self else {
+            return false;
+        };
+        let (mut old, mut new) = (Scratch::default(), Scratch::default());
+        let shown =
+            table.captured().filter(|(_, column)| !matches!(column.mask, Some(Mask::Constant(_))));
+        shown.chain(table.key_columns()).all(|(index, _)| {
+            match (before.cell(index, &mut old), after.cell(index, &mut new)) {
+                (_, Ok(Cell::Unchanged)) => true,
+                (Ok(old), Ok(new)) => old == new && new != Cell::Unavailable,
+                _ => false,
+            }
+        })
     }
 }
 

@@ -4,6 +4,7 @@ mod copies;
 mod follow;
 #[cfg(test)]
 mod follow_tests;
+pub mod types;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,6 +15,7 @@ use crate::filter::{NameFilter, Patterns};
 use crate::schema::ColumnSchema;
 pub use crate::schema::{Hash, Mask};
 pub use follow::{ColumnName, Followed, SourceTable};
+use types::TypeRules;
 
 const KEY_COLUMNS: &str = "message.key.columns";
 
@@ -25,6 +27,8 @@ pub struct ColumnRules {
     /// masks.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
+    /// The rules that change or report the types of columns.
+    pub types: TypeRules,
     /// The hidden columns of one table. It is empty except in the rules that `follow` returns for
     /// that table.
     remembered: Vec<HiddenColumn>,
@@ -68,7 +72,8 @@ impl ColumnRules {
                 keys.push(compile(KEY_COLUMNS, &[pattern])?);
             }
         }
-        Ok(Self { filter: NameFilter { include, exclude }, masks, keys, ..Self::default() })
+        let (filter, types) = (NameFilter { include, exclude }, TypeRules::read(config)?);
+        Ok(Self { filter, masks, keys, types, ..Self::default() })
     }
 
     /// Returns true if `message.key.columns` is set.
@@ -80,6 +85,11 @@ impl ColumnRules {
     /// `message.key.columns`.
     pub const fn names_columns(&self) -> bool {
         !self.masks.is_empty() || !self.filter.exclude.is_empty() || self.has_keys()
+    }
+
+    /// Returns true if there is a pattern that [`Self::unmatched`] can report.
+    pub fn has_patterns(&self) -> bool {
+        self.names_columns() || self.types.column_patterns().any(|patterns| !patterns.is_empty())
     }
 
     /// Returns true if no rule can hide or shorten a value.
@@ -207,7 +217,8 @@ impl ColumnRules {
         matches.extend((!names.is_empty()).then(|| (table_id.to_owned(), names)));
     }
 
-    /// Returns the patterns of exclusions, masks and keys that match none of these qualified column names.
+    /// Returns the patterns of exclusions, masks, keys and type rules that match none of these qualified
+    /// column names.
     /// A rule that still hides a renamed column counts as matching.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
         let mut names = names.to_vec();
@@ -219,7 +230,8 @@ impl ColumnRules {
             .iter()
             .map(|(patterns, _)| patterns)
             .chain([&self.filter.exclude])
-            .chain(&self.keys);
+            .chain(&self.keys)
+            .chain(self.types.column_patterns());
         lists.flat_map(|patterns| patterns.unmatched(&names)).collect()
     }
 }

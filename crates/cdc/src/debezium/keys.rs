@@ -28,9 +28,18 @@ const JAVA: &str =
 const CUSTOM_SNAPSHOT: &str =
     "Custom and configuration-based snapshots do not exist. Use snapshot.mode.";
 
+/// The restriction of `converters` for a source to which none of Debezium's built-in converters
+/// applies.
+pub const NO_CONVERTERS: Restricted = ("converters", &[], JAVA);
+
+/// The supported values of `topic.naming.strategy` for a database that has schemas.
+pub const SCHEMA_NAMING: &[&str] = &[
+    "io.debezium.schema.SchemaTopicNamingStrategy",
+    "io.debezium.schema.SchemaUnicodeTopicNamingStrategy",
+];
+
 /// The Debezium configuration keys for which every source supports only some values.
 pub const RESTRICTED: &[Restricted] = &[
-    ("converters", &[], JAVA),
     (
         "post.processors",
         &[],
@@ -38,7 +47,7 @@ pub const RESTRICTED: &[Restricted] = &[
     ),
     (
         "topic.naming.strategy",
-        &["io.debezium.schema.SchemaTopicNamingStrategy"],
+        SCHEMA_NAMING,
         "Topics are named prefix.schema.table. Rename them with RegexRouter.",
     ),
     (
@@ -55,11 +64,6 @@ pub const RESTRICTED: &[Restricted] = &[
         "event.processing.failure.handling.mode",
         &["fail"],
         "To skip rows that cannot be delivered, set errors.tolerance=all, which also reports them.",
-    ),
-    (
-        "skip.messages.without.change",
-        &["false"],
-        "Every update is delivered. ExtractChangedRecordState lists the changed columns for consumers.",
     ),
     ("snapshot.mode.custom.name", &[], CUSTOM_SNAPSHOT),
     ("snapshot.query.mode.custom.name", &[], CUSTOM_SNAPSHOT),
@@ -91,16 +95,6 @@ pub const RESTRICTED: &[Restricted] = &[
         "include.schema.comments",
         &["false"],
         "Schemas have no comments. Read them from the database's catalog.",
-    ),
-    (
-        "column.propagate.source.type",
-        &[],
-        "Schemas do not name source types. The topic PREFIX.schema lists them.",
-    ),
-    (
-        "datatype.propagate.source.type",
-        &[],
-        "Schemas do not name source types. The topic PREFIX.schema lists them.",
     ),
     (
         "database.initial.statements",
@@ -282,7 +276,7 @@ fn format_keys() -> Vec<ConfigKey> {
 
 fn column_keys() -> Vec<ConfigKey> {
     use Importance::{Low, Medium};
-    use KeyType::{List, String};
+    use KeyType::{Choice, List, String};
     keys! {
         /// Columns to deliver, as comma-separated regular expressions. Each is matched case-insensitively
         /// against the entire schema.table.column name. Record keys keep their columns. Empty: all.
@@ -299,6 +293,14 @@ fn column_keys() -> Vec<ConfigKey> {
         "column.mask.hash.<rule>": List, Some(""), Low;
         /// Text and binary columns whose values are cut to this length. Record keys are not cut.
         "column.truncate.to.<length>.chars": List, Some(""), Low;
+        /// Columns whose schemas name their type in the database, with its length and scale, in the same format.
+        /// Requires Debezium's value formats.
+        "column.propagate.source.type": List, Some(""), Low;
+        /// Like column.propagate.source.type, but the expressions are matched against schema.table.TYPE.
+        "datatype.propagate.source.type": List, Some(""), Low;
+        /// true: an update that changes no delivered column is left out. The database must log the old row. With
+        /// SQL Server and Oracle, it requires a topic per table.
+        "skip.messages.without.change": Choice(&["", "true", "false"]), Some(""), Low;
         /// Record keys other than the primary key, as schema.table:column,column;... with regular
         /// expressions. The database must log these columns for deletes. Requires a topic per table.
         "message.key.columns": String, Some(""), Low;

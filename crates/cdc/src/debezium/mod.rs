@@ -1,5 +1,6 @@
 //! Debezium's configuration keys, signals and side records, for every database source.
 
+pub mod driver;
 pub mod keys;
 mod overrides;
 pub mod side;
@@ -18,6 +19,22 @@ pub use signal::{Action, Signal};
 /// The shortest time between two heartbeats, which may each run a query (rule R8).
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The key that leaves out updates which change no delivered column.
+pub const SKIP_UNCHANGED: &str = "skip.messages.without.change";
+
+const TOPIC_NAMING: &str = "topic.naming.strategy";
+
+/// Returns the settings that decide which updates [`SKIP_UNCHANGED`] leaves out, for a source whose
+/// event numbers depend on them. The text is empty if that key is off.
+pub fn skipping_fingerprint(config: &Config) -> String {
+    let is_counted = |key: &&str| {
+        [SKIP_UNCHANGED, "message.key.columns", "include.unknown.datatypes"].contains(key)
+            || key.starts_with("column.")
+    };
+    let keys = config.keys().filter(|_| config.flag(SKIP_UNCHANGED)).filter(is_counted);
+    keys.map(|key| format!("\0{key}={}", config.text(key))).collect::<Vec<_>>().concat()
+}
+
 /// The settings that Debezium's common keys select.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -29,6 +46,10 @@ pub struct Options {
     pub has_context_headers: bool,
     /// The rules for columns and record keys.
     pub columns: ColumnRules,
+    /// Whether an update that changes no delivered column is left out.
+    pub skips_unchanged: bool,
+    /// Whether topic names are escaped as in Debezium's Unicode naming strategies.
+    pub escapes_topics: bool,
     /// The rows that snapshots read.
     pub snapshot: SnapshotFilter,
     /// The heartbeat topic and the heartbeat interval. `None` if heartbeats are disabled.
@@ -80,6 +101,8 @@ impl Options {
             path: RecordPath::of(config),
             has_context_headers: config.flag("extended.headers.enabled"),
             columns: ColumnRules::read(config)?,
+            skips_unchanged: config.flag(SKIP_UNCHANGED),
+            escapes_topics: config.text(TOPIC_NAMING).to_ascii_lowercase().contains("unicode"),
             snapshot: SnapshotFilter::read(config)?,
             heartbeat: (!interval.is_zero())
                 .then(|| {
@@ -102,7 +125,14 @@ impl Options {
             signal_topic: is_signalled("kafka").then_some(signal_topic),
             skips: SkipList::parse(config.text(SKIP_ROWS))?,
         };
+        let has_formats =
+            ["key.converter", "value.converter"].iter().any(|key| config.given(key).is_some());
+        if let Some(key) = options.columns.types.key().filter(|_| !has_formats) {
+            let message = "requires debezium.defaults=true, or key.converter and value.converter";
+            return Err(Problem::new(key, message));
+        }
         let of_tables = [
+            (TOPIC_NAMING, options.escapes_topics),
             ("message.key.columns", options.columns.has_keys()),
             ("provide.transaction.metadata", options.transaction_topic.is_some()),
         ];

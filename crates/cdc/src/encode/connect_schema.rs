@@ -6,7 +6,7 @@ use super::Format;
 use super::modes::{BinaryMode, DecimalMode, IntervalMode, TimeUnit, ValueModes};
 use super::values::connect_value;
 use crate::columns::Mask;
-use crate::schema::{ColumnSchema, ConnectSchemas, Key, LogicalType, TableSchema};
+use crate::schema::{ColumnSchema, ConnectSchemas, Conversion, Key, LogicalType, TableSchema};
 
 const SNAPSHOT_MARKS: &str =
     "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
@@ -147,6 +147,21 @@ fn optional(kind: Type) -> Schema {
     Schema::new(kind).optional(true)
 }
 
+/// Adds the parameters of `column.propagate.source.type` to a column's schema.
+fn with_declared_type(schema: Schema, column: &ColumnSchema) -> Schema {
+    let Some(declared) = &column.declared else { return schema };
+    let parameters = [
+        ("type", Some(declared.name.clone())),
+        ("length", declared.length.map(|length| length.to_string())),
+        ("scale", declared.scale.map(|scale| scale.to_string())),
+        ("name", Some(column.name.clone())),
+    ];
+    parameters.into_iter().fold(schema, |schema, (name, value)| match value {
+        Some(value) => schema.parameter(format!("__debezium.source.column.{name}"), value),
+        None => schema,
+    })
+}
+
 impl Format {
     /// Returns the schemas of a table's keys and values.
     pub(super) fn schemas<'t>(&self, table: &'t TableSchema) -> &'t ConnectSchemas {
@@ -158,6 +173,7 @@ impl Format {
             |(_, column): (usize, &ColumnSchema)| (self.field_name(column), self.field(column));
         let masked = |(index, column): (usize, &ColumnSchema)| {
             let (name, schema) = field((index, column));
+            let schema = with_declared_type(schema, column);
             match &column.mask {
                 None => (name, schema),
                 Some(Mask::Truncate(most)) => {
@@ -249,7 +265,10 @@ impl Format {
     }
 
     fn field(&self, column: &ColumnSchema) -> Schema {
-        let schema = type_schema(&column.logical_type, self.modes.as_ref());
+        let mut schema = type_schema(&column.logical_type, self.modes.as_ref());
+        if let Some(Conversion::Charset(name)) = &column.conversion {
+            schema = schema.parameter("__debezium.source.column.character_set", name);
+        }
         let default = self.default(column).and_then(|datum| connect_value(&schema, datum));
         schema.optional(column.is_optional).with_default(default.unwrap_or_default())
     }

@@ -14,7 +14,7 @@ use super::modes::{BinaryMode, DecimalMode, IntervalMode, TimeUnit, ValueModes};
 use super::{Format, ValueError, composite, temporal};
 use crate::change::Cell;
 use crate::columns::Mask;
-use crate::schema::{ColumnSchema, LogicalType};
+use crate::schema::{ColumnSchema, Conversion, LogicalType};
 
 /// A converted column value, which can be written as JSON or as a Connect value.
 #[derive(Clone, PartialEq, Debug)]
@@ -131,7 +131,11 @@ impl Format {
             (Cell::Text(text), Some(modes)) => {
                 let shown = || text.chars().take(64).collect();
                 let error = || ValueError::Unrepresentable(column.name.clone(), shown());
-                debezium(&column.logical_type, modes, text).ok_or_else(error)?
+                let datum = match &column.conversion {
+                    None => debezium(&column.logical_type, modes, text),
+                    Some(conversion) => converted(conversion, text),
+                };
+                datum.ok_or_else(error)?
             }
             (Cell::Bytes(bytes), _) => binary(bytes.into(), self.binary_mode()),
             (Cell::Null, _) => Datum::Null,
@@ -276,6 +280,22 @@ pub(super) fn debezium<'a>(
             IntervalMode::Iso => Datum::Text(Interval::parse(text)?.iso().into()),
         },
         _ => return time(kind, modes.time_unit(kind), text),
+    })
+}
+
+/// Applies one of Debezium's built-in converters to the database's text. Returns `None` if the
+/// result cannot be represented.
+fn converted<'a>(conversion: &Conversion, text: &'a str) -> Option<Datum<'a>> {
+    let integer = || text.parse::<i128>().ok();
+    let single = || text.parse::<f32>().ok().filter(|number| number.is_finite());
+    Some(match conversion {
+        Conversion::IsNonZero => Datum::Boolean(integer()? != 0),
+        Conversion::IsPositive => Datum::Boolean(integer()? > 0),
+        Conversion::Flag => Datum::Integer((integer()? > 0).into()),
+        Conversion::Single => Datum::Float32(single()?),
+        Conversion::Double => double(text.into()),
+        Conversion::Widened => Datum::Float64(single()?.into()),
+        Conversion::Charset(_) => Datum::Text(text.into()),
     })
 }
 

@@ -30,6 +30,8 @@ pub struct TopicError {
 #[derive(Clone, Debug)]
 pub struct TopicRegistry {
     rule: TopicRule,
+    /// Whether names are escaped as in Debezium's Unicode naming strategies.
+    escapes: bool,
     reserved: Vec<Arc<str>>,
     /// For each topic, its tables and the name that each asked for.
     owners: HashMap<Arc<str>, Vec<(String, String)>>,
@@ -44,11 +46,20 @@ impl TopicRegistry {
     pub fn new(rule: TopicRule, reserved: Vec<Arc<str>>) -> Self {
         Self {
             rule,
+            escapes: false,
             reserved,
             owners: HashMap::new(),
             writers: HashMap::new(),
             shared: BTreeSet::new(),
         }
+    }
+
+    /// Selects Debezium's Unicode naming if `escapes` is true: `_` and each character that Kafka
+    /// rejects become `_u` and a hexadecimal code.
+    #[must_use]
+    pub const fn escaping(mut self, escapes: bool) -> Self {
+        self.escapes = escapes;
+        self
     }
 
     /// Records that an earlier run may have written `table` to the topic named `wanted`. This does
@@ -102,6 +113,9 @@ impl TopicRegistry {
     }
 
     fn valid_name(&self, wanted: &str) -> Arc<str> {
+        if self.escapes {
+            return escaped(wanted).into();
+        }
         let is_debezium = self.rule == TopicRule::Debezium;
         let valid = |c: char| match c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-') {
             true => std::iter::repeat_n(c, 1),
@@ -144,6 +158,19 @@ impl TopicRegistry {
             !owners.is_empty()
         });
     }
+}
+
+/// Escapes a topic name as Debezium's Unicode naming strategies do.
+fn escaped(name: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii_alphanumeric() || b".-".contains(&byte) => {
+            char::from(byte).into()
+        }
+        // Debezium pads only these codes, and always with two zeros.
+        Ok(byte) => format!("_u00{byte:x}"),
+        Err(_) => format!("_u{unit:x}"),
+    };
+    name.encode_utf16().map(escape).collect()
 }
 
 /// Removes the quotes from the parts of a qualified name.

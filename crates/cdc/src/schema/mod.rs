@@ -1,6 +1,7 @@
 //! Table schemas, their versions and the differences between them, and the schema topic that stores
 //! them (rules R4 and R9).
 
+mod declared;
 mod difference;
 mod history;
 mod mask;
@@ -10,6 +11,7 @@ mod table;
 pub(crate) mod tests;
 pub mod topic;
 
+pub use declared::{Conversion, DeclaredType};
 pub use difference::{RemovalReason, SchemaAction, SchemaChange};
 pub use history::{At, ObservedColumns, Resolved, SchemaHistory, new_id};
 pub use mask::{Hash, Mask};

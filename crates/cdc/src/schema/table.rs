@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use highwater_data::Schema;
 
-use super::Mask;
+use super::{Conversion, DeclaredType, Mask};
 
 /// A column's type, independent of the database. Each variant shows the text of its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -111,13 +111,26 @@ pub struct ColumnSchema {
     pub is_excluded: bool,
     /// The rule that replaces or shortens its values.
     pub mask: Option<Mask>,
+    /// The converter that changes the database's values into values of `logical_type`.
+    pub conversion: Option<Conversion>,
+    /// The database's own type, if the column's Connect schema must name it.
+    pub declared: Option<DeclaredType>,
 }
 
 impl ColumnSchema {
     /// Returns a captured column without a default.
     pub fn new(name: &str, logical_type: LogicalType, is_optional: bool) -> Self {
         let name = name.to_owned();
-        Self { name, logical_type, is_optional, default: None, is_excluded: false, mask: None }
+        Self {
+            name,
+            logical_type,
+            is_optional,
+            default: None,
+            is_excluded: false,
+            mask: None,
+            conversion: None,
+            declared: None,
+        }
     }
 }
 

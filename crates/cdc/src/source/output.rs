@@ -170,7 +170,8 @@ impl Output {
             Route::Trail
         };
         let history = SchemaHistory::new(stored);
-        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new())
+            .escaping(settings.options.escapes_topics);
         topics.remember_all(&settings.table_prefix, &history);
         Self {
             records: Vec::new(),

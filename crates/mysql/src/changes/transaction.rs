@@ -202,6 +202,9 @@ impl Delivery<'_> {
                 Op::Create(table.image(layout, new.unwrap_or_default(), Cell::Unavailable))
             }
         };
+        if self.cx.shared().options.skips_unchanged && op.changes_nothing(&table.schema) {
+            return Ok(());
+        }
         self.open.emit(self.cx, table, op, event, row)
     }
 }

@@ -128,6 +128,7 @@ impl<'a> Shape<'a> {
                 &mut schema,
                 length.and_then(|length| length.try_into().ok()),
             );
+            rules.types.apply(std::slice::from_ref(&plain), &mut schema, || column.declared_type());
             schema
         });
         let columns = columns.collect();

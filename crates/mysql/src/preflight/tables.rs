@@ -70,7 +70,7 @@ pub(super) async fn check(
         Finding::new(Severity::Note, code::TABLE, what, reason, remedy)
     }));
     unlogged::check(endpoint, session, is_first, report).await?;
-    if is_first || endpoint.settings.shared.options.columns.names_columns() {
+    if is_first || endpoint.settings.shared.options.columns.has_patterns() {
         columns(endpoint, session, &captured, is_first, report).await?;
     }
     Ok(())

@@ -3,6 +3,7 @@
 
 mod alter;
 mod conversion;
+mod declared;
 mod definition;
 mod foreign_keys;
 mod layout;

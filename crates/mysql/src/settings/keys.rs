@@ -1,5 +1,7 @@
 //! The configuration keys, with their defaults and documentation.
 
+use highwater_cdc::columns::types::{BINLOG_CONVERTERS, converter_keys};
+use highwater_cdc::debezium::driver::Alias;
 use highwater_cdc::debezium::keys::{Ignored, Restricted};
 use highwater_cdc::source;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
@@ -11,7 +13,10 @@ const WHOLE_SETS: &str =
 const RESTRICTED: &[Restricted] = &[
     (
         "topic.naming.strategy",
-        &["io.debezium.schema.DefaultTopicNamingStrategy"],
+        &[
+            "io.debezium.schema.DefaultTopicNamingStrategy",
+            "io.debezium.schema.DefaultUnicodeTopicNamingStrategy",
+        ],
         "Topics are named prefix.database.table. Rename them with RegexRouter.",
     ),
     (
@@ -47,6 +52,9 @@ const RESTRICTED: &[Restricted] = &[
     ("database.whitelist", &[], "This is Debezium 1's name. Use database.include.list."),
     ("database.blacklist", &[], "This is Debezium 1's name. Use database.exclude.list."),
     ("database.useSSL", &["false"], "Use database.ssl.mode."),
+    ("driver.useSSL", &["false"], "Use database.ssl.mode."),
+    ("driver.requireSSL", &["false"], "Use database.ssl.mode."),
+    ("driver.verifyServerCertificate", &["false"], "Use database.ssl.mode."),
 ];
 
 const IGNORED: &[Ignored] = &[
@@ -79,8 +87,35 @@ const IGNORED: &[Ignored] = &[
         "Ignored: a snapshot is read in chunks of incremental.snapshot.chunk.size.",
     ),
     (
-        &["database.connectionTimeZone", "database.serverTimezone", "driver.connectionTimeZone"],
+        &[
+            "database.connectionTimeZone",
+            "database.serverTimezone",
+            "driver.connectionTimeZone",
+            "driver.serverTimezone",
+            "driver.forceConnectionTimeZoneToSession",
+            "driver.preserveInstants",
+        ],
         "Ignored: a TIMESTAMP is always read in UTC.",
+    ),
+    (
+        &["driver.useUnicode", "driver.characterEncoding", "driver.characterSetResults"],
+        "Ignored: text is read in its column's character set, and delivered in UTF-8.",
+    ),
+    (
+        &["driver.tinyInt1isBit", "driver.yearIsDateType", "driver.zeroDateTimeBehavior"],
+        "Ignored: snapshots deliver values in the same form as the binary log does.",
+    ),
+    (
+        &[
+            "driver.autoReconnect",
+            "driver.tcpKeepAlive",
+            "driver.useCompression",
+            "driver.useCursorFetch",
+            "driver.defaultFetchSize",
+            "driver.cachePrepStmts",
+            "driver.useServerPrepStmts",
+        ],
+        "Ignored: it tunes the JDBC driver.",
     ),
     (&["enable.time.adjuster"], "Ignored: years below 100 are delivered as they are stored."),
     (
@@ -110,7 +145,9 @@ pub(super) fn restricted() -> Vec<Restricted> {
 }
 
 pub(crate) fn definition() -> ConfigDef {
-    source::keys::definition([login_keys(), capture_keys()].concat(), RESTRICTED, IGNORED)
+    let driver = super::driver::ALIASES.iter().map(Alias::key).collect();
+    let own = [login_keys(), driver, capture_keys(), converter_keys(BINLOG_CONVERTERS)];
+    source::keys::definition(own.concat(), RESTRICTED, IGNORED)
 }
 
 fn login_keys() -> Vec<ConfigKey> {

@@ -1,10 +1,12 @@
 //! The configuration, under the names of Debezium's MySQL connector.
 
+mod driver;
 mod filter;
 mod keys;
 pub(crate) mod url;
 
-use highwater_cdc::debezium::Options;
+use highwater_cdc::columns::types::{BINLOG_CONVERTERS, converter_problems};
+use highwater_cdc::debezium::{self, Options};
 use highwater_cdc::encode::TimeMode;
 use highwater_cdc::source::{Name as _, SourceSettings};
 use highwater_connector::{Config, Problem};
@@ -43,6 +45,7 @@ impl AsRef<SourceSettings> for Settings {
 
 impl Settings {
     pub(crate) fn new(config: &Config) -> Result<Self> {
+        let config = &with_driver_keys(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
         let (options, filter) = selection(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
         let mut shared = SourceSettings::new(config, options, DIALECT)?;
         // Milliseconds in 32 bits cannot hold every TIME.
@@ -80,6 +83,10 @@ impl Settings {
     }
 }
 
+fn with_driver_keys(config: &Config) -> Result<Config, Problem> {
+    debezium::driver::applied(driver::ALIASES, &definition(), config)
+}
+
 fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
     let host = config.text("database.hostname");
     if !host.starts_with('/') && host.contains(['/', '@', '=']) {
@@ -88,7 +95,11 @@ fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
         return Err(Problem::new("database.hostname", what));
     }
     let options = DIALECT.options(config)?;
-    let hides = |key: &str| key.starts_with("column.") && config.given(key).is_some();
+    let hides = |key: &str| {
+        key.starts_with("column.")
+            && !key.starts_with("column.propagate.")
+            && config.given(key).is_some()
+    };
     if config.flag("include.query") && config.keys().any(hides) {
         return Err(Problem::new(
             "include.query",
@@ -102,8 +113,9 @@ fn selection(config: &Config) -> Result<(Options, Filter), Problem> {
 /// Validates the configuration, and returns the errors that can be attributed to a single
 /// configuration key.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
-    let mut problems = highwater_cdc::debezium::keys::problems(&keys::restricted(), config);
-    problems.extend(selection(config).err());
+    let mut problems = debezium::keys::problems(&keys::restricted(), config);
+    problems.extend(converter_problems(BINLOG_CONVERTERS, config));
+    problems.extend(selection(config).err().into_iter().chain(with_driver_keys(config).err()));
     problems
 }
 
@@ -119,7 +131,9 @@ pub(crate) fn fingerprint(config: &Config) -> String {
         "signal.data.collection",
         "signal.enabled.channels",
     ];
-    format!("{:08x}", crc32fast::hash(COUNTED.map(|key| config.text(key)).join("\0").as_bytes()))
+    let counted = COUNTED.map(|key| config.text(key)).join("\0");
+    let all = counted + &debezium::skipping_fingerprint(config);
+    format!("{:08x}", crc32fast::hash(all.as_bytes()))
 }
 
 fn login(config: &Config) -> Login {

@@ -233,6 +233,9 @@ impl Delivery {
         let statement = Statement { verb: change.verb, before, after, lobs: &change.lobs };
         let encoder = &mut self.records.encoder;
         let op = event::operation((&shape, &statement), &mut self.images, &self.output, encoder)?;
+        if self.output.debezium.options.skips_unchanged && op.changes_nothing(&shape.schema) {
+            return Ok(());
+        }
         let events = 1 + u64::from(matches!(op, Op::Update { key_changed: true, .. }));
         let name = emission.metadata.as_ref().map(|_| self.output.debezium_names(&change.table));
         let order =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::columns::{Hash, Mask};
 use highwater_cdc::encode::json_type;
-use highwater_cdc::schema::{ColumnSchema, Key, TableSchema};
+use highwater_cdc::schema::{ColumnSchema, DeclaredType, Key, TableSchema};
 use highwater_connector::TableDescription;
 
 use super::hashing::hash_of;
@@ -35,6 +35,17 @@ pub(crate) struct Shape {
     pub(crate) is_exact: bool,
 }
 
+/// Returns a column's type as Oracle's JDBC driver reports it.
+fn declared(column: &ColumnLayout) -> DeclaredType {
+    let (name, scale) = (column.type_name.as_str(), column.scale.map(i64::from));
+    let precision = column.precision.map(i64::from);
+    match name {
+        "NUMBER" => DeclaredType::new(name, precision.or(Some(scale.map_or(0, |_| 38))), scale),
+        _ if name.starts_with("TIMESTAMP") => DeclaredType::new(name, scale, None),
+        _ => DeclaredType::new(name, precision.or(column.length.map(i64::from)), scale),
+    }
+}
+
 impl Shape {
     /// Prepares a table version for decoding.
     ///
@@ -60,6 +71,8 @@ impl Shape {
             }
             // The value of a masked column is withheld like that of an excluded one.
             column.is_excluded |= is_excluded(&layout.name) && !is_masked(&column);
+            let names = [table.without_pdb(), table.to_string()];
+            debezium.options.columns.types.apply(&names, &mut column, || declared(layout));
             (column, rewrite)
         };
         let (mut columns, mut rewrites): (Vec<_>, Vec<_>) =

@@ -87,6 +87,12 @@ impl TopicNames {
         Self { tables, own, registry: TopicRegistry::new(TopicRule::Template, reserved) }
     }
 
+    /// Selects Debezium's Unicode naming of per-table topics if `escapes` is true.
+    #[must_use]
+    pub(crate) fn escaping(self, escapes: bool) -> Self {
+        Self { registry: self.registry.escaping(escapes), ..self }
+    }
+
     /// Returns the connector's internal topics.
     pub const fn own(&self) -> &OwnTopics {
         &self.own

@@ -94,7 +94,7 @@ impl<O: RecordOutput> Engine<O> {
         let options = &output.debezium.options;
         for version in self.captured() {
             let names = output.debezium_names(&version.table);
-            let named = names.iter().filter(|_| options.columns.names_columns());
+            let named = names.iter().filter(|_| options.columns.has_patterns());
             columns.extend(named.flat_map(|table| {
                 version.columns.iter().map(move |it| format!("{table}.{}", it.name))
             }));

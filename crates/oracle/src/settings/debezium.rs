@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::debezium::Options;
+use highwater_cdc::columns::types::{ORACLE_CONVERTERS, converter_keys, converter_problems};
 use highwater_cdc::debezium::keys as common;
+use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::encode::{JSON_CONVERTER, ValueModes};
 use highwater_connector::{
     Config, ConfigKey, DEBEZIUM_DEFAULTS, Importance, KeyType, Problem, keys,
@@ -32,7 +33,8 @@ const OWN_FORMAT: [&str; 3] =
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     use Importance::Low;
-    use KeyType::{Boolean, List};
+    use KeyType::{Boolean, Choice, List};
+    const NAMING: &[&str] = &["", common::SCHEMA_NAMING[0], common::SCHEMA_NAMING[1]];
     let mut all = common::common();
     all.extend(keys! {
         /// Operations that are not delivered: c (insert), u (update), d (delete) and t (TRUNCATE), or none.
@@ -41,7 +43,11 @@ pub(super) fn keys() -> Vec<ConfigKey> {
         /// With converters: whether a NUMBER with a scale of 0 and at most 18 digits is an integer in every
         /// decimal.handling.mode, as in older releases of Debezium.
         "legacy.decimal.handling.strategy": Boolean, Some("false"), Low;
+        /// With the Unicode strategy, _ and the characters that Kafka rejects become _u and a hexadecimal code in
+        /// the names of per-table topics.
+        "topic.naming.strategy": Choice(NAMING), Some(""), Low;
     });
+    all.extend(converter_keys(ORACLE_CONVERTERS));
     all
 }
 
@@ -49,7 +55,14 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 /// worker would add. Commands that run without a server use this function.
 pub fn own_properties(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let (keys, mut own) = (keys(), all.clone());
-    let is_common = |name: &str| keys.iter().any(|key| key.covers(name));
+    // A converter's keys match those of transforms, such as `transforms.unwrap.type`.
+    let is_part = |name: &str| {
+        ["transforms.", "predicates.", "key.converter.", "value.converter.", "header.converter."]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+    };
+    let is_common =
+        |name: &str| keys.iter().any(|key| key.name == name || key.covers(name) && !is_part(name));
     own.retain(|name, _| name.starts_with("cdc.") || name == "topic.routing" || is_common(name));
     if own.get(DEBEZIUM_DEFAULTS).is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
         let converters = ["key.converter", "value.converter"].map(|key| (key, JSON_CONVERTER));
@@ -168,7 +181,15 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
             problems.extend(options.signal_table.and_then(|it| signal_table_problem(config, &it)));
         }
         // The table settings report the problems of the column keys.
-        Err(problem) => problems.extend(Some(problem).filter(|it| !it.key.starts_with("column."))),
+        Err(problem) => problems.extend(Some(problem).filter(|it| {
+            !it.key.starts_with("column.") || it.key.starts_with("column.propagate.")
+        })),
+    }
+    problems.extend(converter_problems(ORACLE_CONVERTERS, config));
+    // Data streams find the end of a transaction by counting its changes.
+    if config.flag(SKIP_UNCHANGED) && routing_name(config) != "table" {
+        let message = "requires a topic per table (topic.routing=table)";
+        problems.push(Problem::new(SKIP_UNCHANGED, message));
     }
     problems.extend(modes(config).err().into_iter().chain(skipped(config).err()));
     // Debezium captures one PDB, so its topic names would merge the tables of several.

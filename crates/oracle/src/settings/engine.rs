@@ -42,7 +42,8 @@ impl Settings {
             server: records.prefix.clone(),
             database: database.name.clone(),
             generation,
-            topics: TopicNames::new(self.table_topics(database)?, self.topics.clone()),
+            topics: TopicNames::new(self.table_topics(database)?, self.topics.clone())
+                .escaping(self.debezium.options.escapes_topics),
             has_tombstones: records.has_tombstones,
             large: match self.lobs.mode {
                 LobMode::Skip => LargeObjects::LeftOut,

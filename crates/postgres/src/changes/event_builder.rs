@@ -459,6 +459,14 @@ impl EventBuilder {
                 }
             }
         }
+        // A noted change would replace the row in a snapshot chunk, so this check comes first.
+        if self.delivery.output.settings.options.skips_unchanged
+            && let Ok(update @ Op::Update { before: Some(before), after, .. }) = &op
+            && update.changes_nothing(&table.schema)
+            && before.key() == after.key()
+        {
+            return Ok(());
+        }
         self.changes.note(commit, &table, message);
         if !table.enums.is_empty()
             && let Message::Insert { new, .. } | Message::Update { new, .. } = message

@@ -2,6 +2,7 @@
 
 mod column_default;
 pub(crate) mod column_type;
+mod declared;
 pub(crate) mod identity;
 pub(crate) mod key_order;
 pub(crate) mod labels;

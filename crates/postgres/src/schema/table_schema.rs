@@ -136,6 +136,7 @@ impl Table {
                 None => ColumnSchema::new(&described.name, source_text_type(described), true),
             };
             rules.apply_any(&names, &related, &mut column, column_facts(described, facts).length());
+            rules.types.apply(&names, &mut column, || column_facts(described, facts).declared());
             column
         };
         let described = &description.columns;

@@ -1,5 +1,6 @@
 //! The keys of Debezium's PostgreSQL connector that its other connectors do not have.
 
+use highwater_cdc::debezium::driver;
 use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
 use highwater_cdc::filter::NameFilter;
 use highwater_connector::{
@@ -15,6 +16,7 @@ pub(crate) const DEFAULTS: &[(&str, &str)] =
 const FLUSH: &str = "The slot advances when an offset is stored. Otherwise the database would keep its WAL forever.";
 
 const RESTRICTED: &[Restricted] = &[
+    common::NO_CONVERTERS,
     (
         "plugin.name",
         &["pgoutput"],
@@ -45,6 +47,8 @@ const RESTRICTED: &[Restricted] = &[
         &[],
         "Java code cannot be loaded. Use database.sslmode and database.sslrootcert.",
     ),
+    ("driver.ssl", &["false"], "Use database.sslmode=verify-full."),
+    ("driver.options", &[], "Sessions have fixed settings. Use ALTER ROLE for others."),
     ("flush.lsn.source", &["true"], FLUSH),
     ("lsn.flush.mode", &["connector", "connector_and_driver"], FLUSH),
     (
@@ -80,6 +84,18 @@ const IGNORED: &[Ignored] = &[
     (
         &["snapshot.isolation.mode"],
         "Ignored: a snapshot is always consistent with the changes that follow it.",
+    ),
+    (
+        &[
+            "driver.ApplicationName",
+            "driver.assumeMinServerVersion",
+            "driver.defaultRowFetchSize",
+            "driver.loginTimeout",
+            "driver.preferQueryMode",
+            "driver.prepareThreshold",
+            "driver.tcpKeepAlive",
+        ],
+        "Ignored: it tunes the JDBC driver.",
     ),
     (&["schema.refresh.mode"], "Ignored: the stream describes each change of a table's columns."),
 ];
@@ -118,7 +134,13 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             .into_iter()
             .flatten(),
     );
+    problems.extend(with_driver_keys(config).err());
     problems
+}
+
+/// Returns the configuration with the values that its `driver.*` keys stand for.
+pub(super) fn with_driver_keys(config: &Config) -> Result<Config, Problem> {
+    driver::applied(super::driver::ALIASES, &super::keys::definition(), config)
 }
 
 /// Returns the filter on the prefixes of messages, or `None` if no message is delivered.

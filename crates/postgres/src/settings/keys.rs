@@ -9,6 +9,7 @@ use super::debezium;
 pub(crate) fn definition() -> ConfigDef {
     let mut keys = login_keys();
     keys.extend(tls_keys());
+    keys.extend(super::driver::ALIASES.iter().map(highwater_cdc::debezium::driver::Alias::key));
     keys.extend(capture_keys());
     keys.extend(snapshot_keys());
     keys.extend(running_keys());

@@ -2,6 +2,7 @@
 
 pub(crate) mod condition;
 mod debezium;
+mod driver;
 pub(crate) mod filter;
 mod keys;
 pub(crate) mod url;
@@ -118,9 +119,10 @@ impl Settings {
     /// # Errors
     /// When a value is invalid or conflicts with another.
     pub(crate) fn new(config: &Config) -> Result<Self, ConnectorError> {
+        let of_key = |problem: Problem| DIALECT.wrong_key(&problem);
+        let config = &debezium::with_driver_keys(config).map_err(of_key)?;
         check(config)?;
         let text = |name: &str| config.text(name).to_owned();
-        let of_key = |problem: Problem| DIALECT.wrong_key(&problem);
         let source =
             SourceSettings::new(config, DIALECT.options(config).map_err(of_key)?, &DIALECT)?;
         Ok(Self {
@@ -217,6 +219,10 @@ pub(crate) fn fingerprint(config: &Config) -> String {
     }
     if config.given("signal.data.collection").is_some() {
         add(config.text("signal.enabled.channels"));
+    }
+    let skipping = highwater_cdc::debezium::skipping_fingerprint(config);
+    if !skipping.is_empty() {
+        add(&skipping);
     }
     let Skipped { insert, update, delete, truncate } = Skipped::of(config);
     let skipped = [(insert, "c"), (update, "u"), (delete, "d"), (truncate, "t")];

@@ -315,9 +315,16 @@ impl SqlServer {
         let position = |is_last| -> Arc<dyn Position> {
             Arc::new(if is_last { next.clone() } else { self.context.offset.clone() })
         };
-        table.write(&mut self.context.output, op, origin, source, position)?;
-        if let Some(record) = self.context.output.records[from..].last_mut() {
-            record.boundary = event.is_last;
+        if self.settings.source.options.skips_unchanged && op.changes_nothing(&table.schema) {
+            // The transaction then ends with its previous record.
+            if let Some(record) = self.context.output.records.last_mut() {
+                record.boundary |= event.is_last;
+            }
+        } else {
+            table.write(&mut self.context.output, op, origin, source, position)?;
+            if let Some(record) = self.context.output.records[from..].last_mut() {
+                record.boundary = event.is_last;
+            }
         }
         self.context.offset = next;
         Ok(())

@@ -288,6 +288,8 @@ pub(crate) fn delivered_columns(
             )));
         }
         rules.apply(&plain, &mut schema, column.sql_type.length());
+        let table_names = [plain.clone(), settings.full_name(&plain)];
+        rules.types.apply(&table_names, &mut schema, || column.sql_type.declared());
         columns.push(schema);
     }
     Ok((columns, key))

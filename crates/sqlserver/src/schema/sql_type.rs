@@ -3,7 +3,7 @@
 use std::fmt;
 
 use highwater_cdc::encode::{TimeMode, ValueModes};
-use highwater_cdc::schema::LogicalType;
+use highwater_cdc::schema::{DeclaredType, LogicalType};
 
 /// A column's type, as `sys.columns` describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,6 +26,20 @@ impl SqlType {
             "nchar" | "nvarchar" => Some(bytes / 2),
             _ => None,
         }
+    }
+
+    /// Returns the type's name, length and scale as Microsoft's JDBC driver reports them.
+    pub(crate) fn declared(&self) -> DeclaredType {
+        let precision = i64::from(self.precision);
+        let (length, scale) = match self.name.as_str() {
+            "bit" | "date" | "real" | "float" => (precision, None),
+            "uniqueidentifier" => (36, None),
+            "ntext" => (1_073_741_823, None),
+            _ if self.is_large() => (2_147_483_647, None),
+            _ if precision > 0 => (precision, Some(self.scale.into())),
+            _ => (self.length().and_then(|size| size.try_into().ok()).unwrap_or(self.bytes), None),
+        };
+        DeclaredType::new(&self.name, Some(length), scale)
     }
 
     /// Returns true for the types whose old values a change table never has.

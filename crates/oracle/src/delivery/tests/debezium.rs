@@ -178,3 +178,32 @@ fn keys_that_are_invalid_or_do_not_fit_a_trail_are_rejected() {
         assert_eq!(found, [key]);
     }
 }
+
+#[test]
+fn a_converter_makes_a_boolean_whose_schema_names_the_source_type() {
+    let keys = [
+        ("converters", "flags"),
+        ("flags.type", "io.debezium.connector.oracle.converters.NumberOneToBooleanConverter"),
+        ("column.propagate.source.type", "HR.EMP.NAME"),
+    ];
+    let record = insert(&keys, "NUMBER,1,0", "'1'").unwrap();
+    let value: serde_json::Value = serde_json::from_slice(&record.value.unwrap()).unwrap();
+    assert_eq!(value["payload"]["after"]["NAME"], true);
+    let parameters = &value["schema"]["fields"][1]["fields"][1]["parameters"];
+    assert_eq!(parameters["__debezium.source.column.type"], "NUMBER");
+}
+
+#[test]
+fn an_update_without_a_change_is_skipped_on_request() {
+    for (name, count) in [("same", 0), ("other", 1)] {
+        let sql = format!(
+            r#"update "HR"."EMP" set "NAME" = '{name}' where "ID" = '1' and "NAME" = 'same'"#
+        );
+        let changes = committed(vec![change(Verb::Update, 0x20, &sql, Vec::new())]);
+        let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
+        let output = with(&[("skip.messages.without.change", "true")]);
+        let (records, end) = delivered(output, &layouts, changes, 0);
+        end.unwrap();
+        assert_eq!(records.len(), count, "{name}");
+    }
+}
