@@ -7,31 +7,52 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, SinkConnector, SinkTask, TopicPartition,
 };
 
-use crate::keys;
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::write::SqlSinkTask;
+use crate::{confluent, keys};
 
-/// The SQL sink, under Highwater's class name or under that of Debezium's JDBC sink.
+/// The product whose class name, keys and defaults a connector has.
+#[derive(Clone, Copy)]
+enum Class {
+    Highwater,
+    Debezium,
+    Confluent,
+}
+
+/// The SQL sink, under Highwater's class name or under that of Debezium's or Confluent's JDBC sink.
 pub struct SqlSinkConnector {
     definition: ConfigDef,
-    is_debezium: bool,
+    class: Class,
 }
 
 impl SqlSinkConnector {
     /// Creates the sink with Highwater's class name and defaults, which keep each target table
     /// equal to its source table.
     pub fn new() -> Self {
-        Self { definition: keys::highwater(), is_debezium: false }
+        Self { definition: keys::highwater(), class: Class::Highwater }
     }
 
     /// Returns the sink with the class name, the keys and the defaults of Debezium's JDBC sink.
     pub fn debezium() -> Self {
-        Self { definition: keys::debezium(), is_debezium: true }
+        Self { definition: keys::debezium(), class: Class::Debezium }
+    }
+
+    /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
+    pub fn confluent() -> Self {
+        Self { definition: keys::confluent(), class: Class::Confluent }
+    }
+
+    fn checked(&self, config: &Config) -> Result<Settings, Problem> {
+        match self.class {
+            Class::Highwater => Settings::new(config, false),
+            Class::Debezium => Settings::new(config, true),
+            Class::Confluent => confluent::settings(&self.definition, config),
+        }
     }
 
     fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
-        Settings::new(config, self.is_debezium).map_err(|Problem { key, message }| {
+        self.checked(config).map_err(|Problem { key, message }| {
             let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
             ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
         })
@@ -47,11 +68,12 @@ impl Default for SqlSinkConnector {
 #[async_trait]
 impl SinkConnector for SqlSinkConnector {
     fn classes(&self) -> &'static [&'static str] {
-        match self.is_debezium {
-            true => {
+        match self.class {
+            Class::Confluent => &["io.confluent.connect.jdbc.JdbcSinkConnector"],
+            Class::Debezium => {
                 &["io.debezium.connector.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]
             }
-            false => {
+            Class::Highwater => {
                 &["io.highwater.sql.SqlSinkConnector", "SqlSinkConnector", "SqlSink", "sql-sink"]
             }
         }
@@ -70,7 +92,7 @@ impl SinkConnector for SqlSinkConnector {
     }
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
-        Settings::new(config, self.is_debezium).err().into_iter().collect()
+        self.checked(config).err().into_iter().collect()
     }
 
     async fn alter_offsets(

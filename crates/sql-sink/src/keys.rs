@@ -1,5 +1,5 @@
-//! The configuration keys of the SQL sink. Highwater's class and Debezium's JDBC sink class have
-//! the same keys, but different defaults.
+//! The configuration keys of the SQL sink. The classes of Debezium's and Confluent's JDBC sinks have
+//! the keys of Highwater's class with other defaults, and further keys.
 
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
@@ -45,18 +45,31 @@ const TABLE_STRATEGIES: &[&str] = &[
 const COLUMN_STRATEGIES: &[&str] =
     &["", "io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy"];
 const KEY_MODES: &[&str] = &["record_key", "record_value", "record_header", "kafka", "none"];
-const UTC: &[&str] = &["UTC", "GMT", "Etc/UTC", "Z"];
+pub(crate) const UTC: &[&str] = &["UTC", "GMT", "Etc/UTC", "Z"];
 
 pub(crate) fn highwater() -> ConfigDef {
     ConfigDef::new(own())
 }
 
-pub(crate) fn debezium() -> ConfigDef {
+/// Returns Highwater's keys with these `defaults`.
+fn with_defaults(defaults: &[(&str, &'static str)]) -> Vec<ConfigKey> {
     let mut all = own();
     for key in &mut all {
-        let default = DEBEZIUM_DEFAULTS.iter().find(|(name, _)| *name == key.name);
+        let default = defaults.iter().find(|(name, _)| *name == key.name);
         key.default = default.map(|(_, value)| *value).or(key.default);
     }
+    all
+}
+
+pub(crate) fn confluent() -> ConfigDef {
+    // Only the quoting of names differs from Debezium's defaults.
+    let mut defaults = DEBEZIUM_DEFAULTS.to_vec();
+    defaults.retain(|(name, _)| *name != "quote.identifiers");
+    ConfigDef::new([with_defaults(&defaults), crate::confluent::keys()].concat())
+}
+
+pub(crate) fn debezium() -> ConfigDef {
+    let mut all = with_defaults(&DEBEZIUM_DEFAULTS);
     all.extend(keys! {
         /// Only Debezium's default is accepted. Use collection.name.format.
         "collection.naming.strategy": Choice(TABLE_STRATEGIES), Some(""), Low;
@@ -71,6 +84,7 @@ pub(crate) fn debezium() -> ConfigDef {
     });
     let accepted = |name| ConfigKey::new(name, String, Some(""), Low, "Has no effect.");
     all.extend(WITHOUT_EFFECT.map(accepted));
+    all.extend(crate::confluent::leftovers());
     ConfigDef::new(all)
 }
 

@@ -24,6 +24,7 @@
 //! assert!(sink.problems(&config).is_empty());
 //! ```
 
+mod confluent;
 mod connector;
 mod error;
 mod evolve;

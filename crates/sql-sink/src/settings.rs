@@ -4,6 +4,7 @@ use highwater_connector::{Config, Problem};
 use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 
+use crate::confluent::TableNames;
 use crate::record::NameFormat;
 use crate::types::Engine;
 
@@ -89,6 +90,10 @@ pub(crate) struct Settings {
     pub(crate) keeps_case: bool,
     pub(crate) evolution: Evolution,
     pub(crate) schema_copy: SchemaCopy,
+    pub(crate) creates_tables: bool,
+    pub(crate) adds_columns: bool,
+    /// The table names under Confluent's class, which also treats Debezium's types as plain values.
+    pub(crate) confluent: Option<TableNames>,
     pub(crate) insert_mode: InsertMode,
     pub(crate) key_mode: KeyMode,
     pub(crate) key_fields: Vec<String>,
@@ -134,6 +139,9 @@ impl Settings {
                 _ => Evolution::Widen,
             },
             schema_copy: SchemaCopy::new(config)?,
+            creates_tables: config.text("schema.evolution") != "none",
+            adds_columns: config.text("schema.evolution") != "none",
+            confluent: None,
             insert_mode: match config.text("insert.mode") {
                 "insert" => InsertMode::Insert,
                 "update" => InsertMode::Update,

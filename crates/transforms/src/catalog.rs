@@ -10,8 +10,8 @@ use crate::builtin::{
     timestamp_converter, timestamp_router, value_to_key,
 };
 use crate::debezium::{
-    event_router, extract_changed_state, extract_new_state, header_to_value, logical_table_router,
-    partition_routing, timezone_converter,
+    event_router, extract_changed_state, extract_document_state, extract_new_state,
+    header_to_value, logical_table_router, partition_routing, timezone_converter,
 };
 use crate::options::{Problems, wrong};
 use crate::record_part::RecordPart;
@@ -78,6 +78,12 @@ pub const TRANSFORMS: &[Kind] = &[
         extract_changed_state::keys,
         extract_changed_state::make,
     ),
+    debezium(
+        MONGODB,
+        "ExtractNewDocumentState",
+        extract_document_state::keys,
+        extract_document_state::make,
+    ),
     debezium(DEBEZIUM, "ExtractNewRecordState", extract_new_state::keys, extract_new_state::make),
     debezium(DEBEZIUM, "HeaderToValue", header_to_value::keys, header_to_value::make),
     debezium(PARTITIONS, "PartitionRouting", partition_routing::keys, partition_routing::make),
@@ -86,6 +92,7 @@ pub const TRANSFORMS: &[Kind] = &[
 
 const CONNECT: &str = "org.apache.kafka.connect.transforms.";
 const DEBEZIUM: &str = "io.debezium.transforms.";
+const MONGODB: &str = "io.debezium.connector.mongodb.transforms.";
 const OUTBOX: &str = "io.debezium.transforms.outbox.";
 const PARTITIONS: &str = "io.debezium.transforms.partitions.";
 

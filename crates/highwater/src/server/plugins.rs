@@ -29,6 +29,7 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
         Plugin::Source(Arc::new(OracleConnector::new(Arc::new(Driver::default())))),
         Plugin::Sink(Arc::new(SqlSinkConnector::new())),
         Plugin::Sink(Arc::new(SqlSinkConnector::debezium())),
+        Plugin::Sink(Arc::new(SqlSinkConnector::confluent())),
         Plugin::Source(Arc::new(ServiceNowSource::new(instances.clone()))),
         Plugin::Sink(Arc::new(ServiceNowSink::new(instances))),
         Plugin::Source(Arc::new(FileSourceConnector::new(allowed.clone()))),

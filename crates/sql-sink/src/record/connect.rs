@@ -1,10 +1,10 @@
 //! Reads Connect values: Debezium's envelopes, flat records and tombstones.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use highwater_cdc::decode::Operation;
-use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Value};
+use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Type, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
 use super::naming::SourceNames;
@@ -43,6 +43,18 @@ fn members(value: &Value) -> Option<Vec<Member<'_>>> {
             entries.iter().map(|(name, value)| Some((as_text(name)?, None, value))).collect()
         }
         _ => None,
+    }
+}
+
+/// Removes Debezium's logical type from a field. Confluent's sink does not know these types, so its
+/// tables hold, for example, a date as its number of days.
+fn make_plain((_, schema, _): &mut Member<'_>) {
+    static PLAIN: LazyLock<[Schema; 4]> =
+        LazyLock::new(|| [Type::Int32, Type::Int64, Type::String, Type::Bytes].map(Schema::new));
+    let name = schema.and_then(Schema::name);
+    if name.is_some_and(|name| name.starts_with("io.debezium.")) {
+        let kind = schema.map(Schema::kind);
+        *schema = PLAIN.iter().find(|plain| Some(plain.kind()) == kind).or(*schema);
     }
 }
 
@@ -113,7 +125,7 @@ impl ConnectReader {
             return Ok(None);
         }
         let image = |name| member(value, name).and_then(members);
-        let (operation, before, after) = match envelope_op(value) {
+        let (operation, mut before, mut after) = match envelope_op(value) {
             Some("c") => (Operation::Insert, None, image("after")),
             Some("r") => (Operation::SnapshotRow, None, image("after")),
             Some("u") => (Operation::Update, image("before"), image("after")),
@@ -126,7 +138,10 @@ impl ConnectReader {
                 (Operation::Insert, None, Some(members(value).ok_or_else(|| unreadable(what))?))
             }
         };
-        let key = key_members(settings, record, after.as_ref().or(before.as_ref()))?;
+        let mut key = key_members(settings, record, after.as_ref().or(before.as_ref()))?;
+        if settings.confluent.is_some() {
+            before.iter_mut().chain(&mut after).flatten().chain(&mut key).for_each(make_plain);
+        }
         if operation == Operation::Tombstone && key.is_empty() {
             return Ok(None);
         }

@@ -42,12 +42,25 @@ fn header<'a>(record: &'a LogRecord, name: &str) -> Option<&'a [u8]> {
     record.headers.iter().find(|(own, _)| own == name).map(|(_, value)| &value[..])
 }
 
+/// Returns true for a key or value that Apicurio's `ExtJsonConverter` has written.
+fn has_schema_id(json: &[u8]) -> bool {
+    json.strip_prefix(br#"{"schemaId":"#).is_some_and(|rest| {
+        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        rest[digits..].starts_with(br#","payload":{"#)
+    })
+}
+
 impl Decoder {
     /// Returns true if the record is in Highwater's own format, so that the sink can decode its
     /// bytes without a Kafka Connect converter.
     pub(crate) fn reads_raw(record: &LogRecord) -> bool {
         let is_plain = |key: &[u8]| key_columns(key).is_some_and(|it| it.get().len() == key.len());
         header(record, HW_HEADER).is_some()
+            && !record
+                .value
+                .as_ref()
+                .or(record.key.as_ref())
+                .is_some_and(|json| has_schema_id(json))
             && match &record.value {
                 Some(value) => trail::has_source_text(value) || trail::is_table_event(value),
                 None => record.key.as_deref().is_some_and(is_plain),

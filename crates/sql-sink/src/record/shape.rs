@@ -277,11 +277,13 @@ pub(crate) fn target_table(
 }
 
 fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<TableName> {
-    let name = settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {
-        unreadable(format!(
-            "the table name format uses ${{{missing}}}, which the record does not have"
-        ))
-    })?;
+    let name = match &settings.confluent {
+        Some(names) => names.table(topic),
+        None => settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {
+            format!("the table name format uses ${{{missing}}}, which the record does not have")
+        }),
+    };
+    let name = name.map_err(unreadable)?;
     Ok(match settings.keeps_case || settings.engine() == Engine::MySql {
         true => name,
         false => TableName {

@@ -411,7 +411,7 @@ pub(crate) fn alterations(
             (Engine::MySql, name) => format!("MODIFY COLUMN {name} {wider}{}", column.detail),
         }));
     }
-    let is_needed = !clauses.is_empty() && settings.evolution > Evolution::None;
+    let is_needed = !clauses.is_empty() && settings.adds_columns;
     is_needed
         .then(|| format!("ALTER TABLE {} {}", engine.qualified(&table.name), clauses.join(", ")))
 }

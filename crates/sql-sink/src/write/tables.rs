@@ -181,7 +181,7 @@ impl Applier {
                 }
             },
             None if !shape.is_complete || !creates_table(&settings, action) => return Ok(None),
-            None if settings.evolution == Evolution::None => {
+            None if !settings.creates_tables => {
                 let (allow, ddl) =
                     (patch("schema.evolution=basic"), creation(engine, collation, shape, None));
                 let remedy = format!("let the sink create it: {allow}; or run {ddl}");
@@ -286,7 +286,7 @@ async fn find(target: &mut Target, shape: &Shape, is_open: bool) -> Result<Optio
 fn creates_table(settings: &Settings, action: &Action) -> bool {
     match action {
         // An empty table is created when its snapshot ends.
-        Action::SnapshotEnd => settings.evolution > Evolution::None,
+        Action::SnapshotEnd => settings.creates_tables,
         Action::Alter => settings.evolution == Evolution::Follow,
         Action::Delete(_) | Action::Truncate | Action::SnapshotBegin | Action::Gap => false,
         _ => true,

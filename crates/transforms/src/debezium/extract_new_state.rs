@@ -13,10 +13,10 @@ use crate::record::Record;
 use crate::record_part::{RecordPart, filled, new_struct, struct_of};
 use crate::transform::{Applied, Transform};
 
-const MODE: &str = "delete.tombstone.handling.mode";
+pub(super) const MODE: &str = "delete.tombstone.handling.mode";
 const ROUTE_BY: &str = "route.by.field";
-const ADD_FIELDS: &str = "add.fields";
-const ADD_HEADERS: &str = "add.headers";
+pub(super) const ADD_FIELDS: &str = "add.fields";
+pub(super) const ADD_HEADERS: &str = "add.headers";
 const DROP_HEADER: &str = "drop.fields.header.name";
 const DROP_FROM_KEY: &str = "drop.fields.from.key";
 const KEEP_REQUIRED: &str = "drop.fields.keep.schema.compatible";
@@ -117,7 +117,7 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
 
 /// Rejects obsolete options, which Debezium 3.6 ignores, if they request different output than the
 /// current options do.
-fn check_obsolete(config: &Config) -> Result<(), Problems> {
+pub(super) fn check_obsolete(config: &Config) -> Result<(), Problems> {
     let mode = config.text(MODE).trim_start_matches("delete-to-");
     let deletes = config.given(OLD_DELETES).unwrap_or(if mode.starts_with("rewrite") {
         "rewrite"

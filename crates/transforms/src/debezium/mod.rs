@@ -1,9 +1,11 @@
 //! Debezium 3.6's transforms, one per file, and what they share. They may use the same modules as
 //! `builtin`. Their errors and log messages name fields, never values.
 
+mod bson;
 mod envelope;
 pub(crate) mod event_router;
 pub(crate) mod extract_changed_state;
+pub(crate) mod extract_document_state;
 pub(crate) mod extract_new_state;
 pub(crate) mod header_to_value;
 mod java_hash;

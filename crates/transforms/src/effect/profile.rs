@@ -18,8 +18,13 @@ pub enum Shape {
 }
 
 /// The transforms that recognise a change event by the name of its schema.
-const NEED_SCHEMA: [&str; 4] =
-    ["EventRouter", "ExtractChangedRecordState", "ExtractNewRecordState", "TimezoneConverter"];
+const NEED_SCHEMA: [&str; 5] = [
+    "EventRouter",
+    "ExtractChangedRecordState",
+    "ExtractNewDocumentState",
+    "ExtractNewRecordState",
+    "TimezoneConverter",
+];
 
 /// The value field, key field or header into which a transform copies or renames a whole row of a
 /// change event.

@@ -1,0 +1,182 @@
+//! The keys and the table names of Confluent's JDBC sink.
+
+use highwater_cdc::debezium::driver::{self, Alias, same};
+use highwater_connector::Importance::{Low, Medium};
+use highwater_connector::KeyType::{Boolean, Choice, List};
+use highwater_connector::{Config, ConfigDef, ConfigKey, KeyType, Problem, keys};
+use highwater_database::DatabaseUrl;
+
+use crate::record::TableName;
+use crate::settings::Settings;
+use crate::types::Engine;
+
+const NAME_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
+
+/// Confluent's keys that have another name in the SQL sink.
+const ALIASES: &[Alias] = &[
+    Alias {
+        name: "connection.user",
+        key_type: KeyType::String,
+        target: "connection.username",
+        translate: same,
+        documentation: "Database user. Overrides the user in the URL.",
+    },
+    Alias {
+        name: "pk.mode",
+        key_type: Choice(&["", "none", "kafka", "record_key", "record_value"]),
+        target: "primary.key.mode",
+        translate: same,
+        documentation: "The origin of the key columns, as in primary.key.mode.",
+    },
+    Alias {
+        name: "pk.fields",
+        key_type: List,
+        target: "primary.key.fields",
+        translate: same,
+        documentation: "The fields that form the key. Empty: all fields of the origin.",
+    },
+    Alias {
+        name: "fields.whitelist",
+        key_type: List,
+        target: "field.include.list",
+        translate: same,
+        documentation: "Fields to write. Empty: all. Key fields are always written.",
+    },
+    Alias {
+        name: "quote.sql.identifiers",
+        key_type: Choice(&["", "always", "never"]),
+        target: "quote.identifiers",
+        translate: |value| Some((value == "always").to_string()),
+        documentation: "always, or empty: names keep their case. never: names are in lower case.",
+    },
+];
+
+/// Confluent's keys that concern its retries, its logging or other databases.
+const WITHOUT_EFFECT: [&str; 9] = [
+    "connection.attempts",
+    "connection.backoff.ms",
+    "date.calendar.system",
+    "max.retries",
+    "mssql.use.merge.holdlock",
+    "retry.backoff.ms",
+    "table.types",
+    "timestamp.precision.mode",
+    "trim.sensitive.log",
+];
+
+/// Returns the keys that Confluent's sink has and Highwater's class does not.
+pub(crate) fn keys() -> Vec<ConfigKey> {
+    const DIALECTS: &[&str] = &["", "PostgreSqlDatabaseDialect", "MySqlDatabaseDialect"];
+    let mut all: Vec<ConfigKey> = ALIASES.iter().map(Alias::key).collect();
+    all.extend(keys! {
+        /// Whether the sink creates a table that does not exist.
+        "auto.create": Boolean, Some("false"), Medium;
+        /// Whether the sink adds a column that a table lacks.
+        "auto.evolve": Boolean, Some("false"), Medium;
+        /// The URL selects the dialect.
+        "dialect.name": Choice(DIALECTS), Some(""), Low;
+        /// Times are always written in UTC.
+        "db.timezone": Choice(crate::keys::UTC), Some("UTC"), Low;
+        /// Dates are always written in UTC.
+        "date.timezone": Choice(&["DB_TIMEZONE", "UTC"]), Some("DB_TIMEZONE"), Low;
+        /// NULL is always written as NULL.
+        "replace.null.with.default": Choice(&["false"]), Some("false"), Low;
+    });
+    let reason =
+        "Ignored: it concerns the retries, the logging or the Java types of Confluent's sink.";
+    let ignored = |name| ConfigKey::new(name, KeyType::String, Some(""), Low, reason);
+    all.extend(WITHOUT_EFFECT.map(ignored));
+    all
+}
+
+/// Returns Confluent's keys as Debezium's class accepts them: with any value, and without effect.
+pub(crate) fn leftovers() -> impl Iterator<Item = ConfigKey> {
+    keys().into_iter().map(|key| {
+        let reason = match key.name {
+            "auto.create" | "auto.evolve" => {
+                "Ignored: it belongs to Confluent's sink; use schema.evolution=basic."
+            }
+            "pk.mode" | "pk.fields" => {
+                "Ignored: it belongs to Confluent's sink; use primary.key.mode and primary.key.fields."
+            }
+            _ => "Ignored: it belongs to Confluent's sink.",
+        };
+        ConfigKey::new(key.name, KeyType::String, Some(""), Low, reason)
+    })
+}
+
+/// Reads the settings of a connector that has Confluent's class.
+pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Settings, Problem> {
+    let config = driver::applied(ALIASES, definition, given)?;
+    let format_key = NAME_FORMATS[usize::from(config.given(NAME_FORMATS[0]).is_none())];
+    let format = config.text(format_key).trim().to_owned();
+    if format.is_empty() || format.replace("${topic}", "").contains("${") {
+        return Err(Problem::new(format_key, "must be a table name, which may contain ${topic}"));
+    }
+    let config = NAME_FORMATS.into_iter().fold(config, |config, key| config.with(key, ""));
+    let mut settings = Settings::new(&config, true).map_err(in_confluents_terms)?;
+    settings.creates_tables |= config.flag("auto.create");
+    settings.adds_columns |= config.flag("auto.evolve");
+    let url = DatabaseUrl::parse(config.text("connection.url"));
+    let database =
+        url.ok().filter(|_| settings.engine() == Engine::Postgres).map(|url| url.database);
+    settings.confluent = Some(TableNames { format, database });
+    Ok(settings)
+}
+
+/// Replaces the SQL sink's names of keys in a problem with Confluent's.
+fn in_confluents_terms(problem: Problem) -> Problem {
+    ALIASES.iter().fold(problem, |Problem { key, message }, alias| Problem {
+        key: key.replace(alias.target, alias.name),
+        message: message.replace(alias.target, alias.name),
+    })
+}
+
+/// Confluent's rule for table names. The topic is substituted first, so its dots separate the
+/// database, the schema and the table.
+#[derive(Clone, Debug)]
+pub(crate) struct TableNames {
+    format: String,
+    /// The PostgreSQL database, which may be the first of a name's three parts.
+    database: Option<String>,
+}
+
+impl TableNames {
+    /// Returns the table of a topic's records, or the reason that the name is invalid.
+    pub(crate) fn table(&self, topic: &str) -> Result<TableName, String> {
+        let name = self.format.replace("${topic}", topic);
+        let parts: Vec<&str> = name.split('.').map(|part| part.trim_matches(['"', '`'])).collect();
+        let invalid = || {
+            format!(
+                "{name} is not a table name in this database; set table.name.format, or rename the \
+                 topic with RegexRouter"
+            )
+        };
+        let (schema, table) = match parts[..] {
+            _ if parts.contains(&"") => return Err(invalid()),
+            [table] => (None, table),
+            [schema, table] => (Some(schema), table),
+            [database, schema, table] if self.database.as_deref() == Some(database) => {
+                (Some(schema), table)
+            }
+            _ => return Err(invalid()),
+        };
+        Ok(TableName { schema: schema.map(str::to_owned), table: table.to_owned() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_dots_of_a_topic_qualify_the_table() {
+        let names = TableNames { format: "${topic}".to_owned(), database: Some("shop".to_owned()) };
+        for (topic, table) in [("t", "t"), ("s.t", "s.t"), ("shop.s.t", "s.t")] {
+            assert_eq!(names.table(topic).unwrap().to_string(), table);
+        }
+        for topic in ["other.s.t", "s.", "a.shop.s.t"] {
+            assert!(names.table(topic).is_err(), "{topic}");
+        }
+    }
+}
