@@ -1,4 +1,4 @@
-.PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
+.PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 .PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver
 
 # Where rustup puts cargo, also in a shell that was open before.
@@ -32,6 +32,7 @@ help:
 	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
 	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
 	@echo "make compat-debezium-mysql  the same for MySQL 9.6, or the release in MYSQL_RELEASE"
+	@echo "make compat-apicurio  read Highwater's records with Apicurio's own converters; CASES=a,b selects cases"
 	@echo "make compat-debezium-sqlserver  the same for a SIMULATED SQL Server"
 	@echo "make compat-debezium-jdbc  compare the tables that Debezium's JDBC sink and the SQL sink write; CASES=a,b selects cases"
 	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
@@ -164,7 +165,12 @@ compat-debezium:
 
 compat-debezium-mysql:
 	@testing/support/install.sh test compat
+	@[ -n "$$CASES" ] || python3 -m testing.peers.debezium.apicurio.apicurio_referee
 	@python3 -m testing.peers.debezium.mysql.referee
+
+compat-apicurio:
+	@testing/support/install.sh test compat
+	@python3 -m testing.peers.debezium.apicurio.apicurio_referee
 
 compat-debezium-jdbc:
 	@testing/support/install.sh test

@@ -1,7 +1,7 @@
 """A mock schema registry that keeps schemas in memory.
 
-It has the calls of Confluent's API that Highwater uses, and those of Apicurio's API v2 that Apicurio's converter and
-deserializer use. Both APIs share one set of ids.
+It has the calls of Confluent's API that Highwater uses, and those of Apicurio's APIs v2 and v3 that Highwater and
+Apicurio's converters use. Confluent's ids are Apicurio's global ids. Content ids are other numbers.
 """
 
 import json
@@ -9,8 +9,11 @@ import re
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from urllib.parse import unquote, urlsplit
 
 APICURIO_PATH = "/apis/registry/v2"
+# A content id is the global id plus this number, so that a client that confuses the two fails.
+CONTENT_IDS = 1000
 
 
 class Registry(ThreadingHTTPServer):
@@ -22,6 +25,9 @@ class Registry(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.schemas: list[str] = []
+        # The global ids of the versions of each Apicurio artifact, by its path.
+        self.artifacts: dict[str, list[int]] = {}
+        self.references: dict[int, list[Any]] = {}
         self.lock = threading.Lock()
 
     def start(self) -> None:
@@ -39,6 +45,17 @@ class Registry(ThreadingHTTPServer):
             if schema not in self.schemas:
                 self.schemas.append(schema)
             return self.schemas.index(schema) + 1
+
+    def add_version(self, group: str, artifact: str, content: dict[str, Any]) -> dict[str, Any]:
+        """Adds a schema to an Apicurio artifact unless it has that text, and returns the version's metadata."""
+        number = self.register(content["content"])
+        with self.lock:
+            self.references[number] = content.get("references") or []
+            versions = self.artifacts.setdefault(f"{group}/artifacts/{artifact}", [])
+            if number not in versions:
+                versions.append(number)
+        names = {"groupId": group, "id": artifact, "artifactId": artifact, "version": str(versions.index(number) + 1)}
+        return names | ids(number)
 
     def converter(self, side: str) -> dict[str, str]:
         """Returns the connector keys for Avro keys and values in Confluent's wire format.
@@ -58,6 +75,11 @@ class Registry(ThreadingHTTPServer):
         return {f"{part}.converter{key}": value for part in ("key", "value") for key, value in options.items()}
 
 
+def ids(number: int) -> dict[str, Any]:
+    """Returns Apicurio's two ids of a schema."""
+    return {"globalId": number, "contentId": number + CONTENT_IDS}
+
+
 class Handler(BaseHTTPRequestHandler):
     """Answers one request."""
 
@@ -68,23 +90,44 @@ class Handler(BaseHTTPRequestHandler):
         body = self.read_body()
         if re.fullmatch(r"/subjects/[^/]+/versions", self.path):
             self.answer(200, {"id": self.server.register(json.loads(body)["schema"])})
-        elif self.path.startswith(f"{APICURIO_PATH}/groups/"):
-            extended = "extended" in self.headers.get("Content-Type", "")
-            number = self.server.register(json.loads(body)["content"] if extended else body)
-            artifact = self.headers.get("X-Registry-ArtifactId")
-            self.answer(200, {"id": artifact, "version": "1", "type": "AVRO", "globalId": number, "contentId": number})
+        elif found := re.fullmatch(r"/apis/registry/v(.)/groups/([^/]+)/artifacts", urlsplit(self.path).path):
+            self.create_artifact(found[1], unquote(found[2]), body)
         else:
             self.not_found()
 
-    def do_GET(self) -> None:
-        """Returns a schema by its id, or its references, of which there are none."""
-        found = re.match(rf"{APICURIO_PATH}/ids/\w+/(\d+)/?(references)?", self.path)
-        if confluent := re.fullmatch(r"/schemas/ids/(\d+)", self.path):
-            self.answer(200, {"schema": self.server.schemas[int(confluent[1]) - 1]})
-        elif not found or not 0 < int(found[1]) <= len(self.server.schemas):
-            self.not_found()
+    def create_artifact(self, api: str, group: str, body: str) -> None:
+        """Registers a schema with Apicurio's API."""
+        if api == "3":
+            request = json.loads(body)
+            version = self.server.add_version(group, request["artifactId"], request["firstVersion"]["content"])
+            self.answer(200, {"artifact": {"artifactId": request["artifactId"]}, "version": version})
         else:
-            self.answer(200, [] if found[2] else json.loads(self.server.schemas[int(found[1]) - 1]))
+            content = json.loads(body) if "extended" in self.headers.get("Content-Type", "") else {"content": body}
+            self.answer(200, self.server.add_version(group, self.headers["X-Registry-ArtifactId"], content))
+
+    def do_GET(self) -> None:
+        """Returns a schema, its references or its ids."""
+        path = unquote(urlsplit(self.path).path)
+        by_id = re.fullmatch(r"/apis/registry/v./ids/(global|content)Ids/(\d+)/?(references)?", path)
+        by_name = re.fullmatch(r"/apis/registry/v(.)/groups/([^/]+/artifacts/[^/]+)(?:/versions/([^/]+))?/?(\w*)", path)
+        if confluent := re.fullmatch(r"/schemas/ids/(\d+)", path):
+            self.answer(200, {"schema": self.server.schemas[int(confluent[1]) - 1]})
+        elif by_id:
+            self.send_part(int(by_id[2]) - (CONTENT_IDS if by_id[1] == "content" else 0), by_id[3] or "content")
+        elif by_name and (versions := self.server.artifacts.get(by_name[2])):
+            number = versions[int(by_name[3]) - 1] if (by_name[3] or "").isdigit() else versions[-1]
+            self.send_part(number, by_name[4] or ("content" if by_name[1] == "2" else "meta"))
+        else:
+            self.not_found()
+
+    def send_part(self, number: int, part: str) -> None:
+        """Sends the content, the references or the metadata of the schema with a global id."""
+        if not 0 < number <= len(self.server.schemas):
+            self.not_found()
+        elif part == "content":
+            self.answer(200, json.loads(self.server.schemas[number - 1]))
+        else:
+            self.answer(200, self.server.references.get(number, []) if part == "references" else ids(number))
 
     def read_body(self) -> str:
         """Reads the request body. Java's client sends it in chunks."""

@@ -107,10 +107,10 @@ def _(call, difference):
 
 
 # Classes that ours has beside Kafka Connect's.
-MORE_PLUGINS = re.compile(r"io\.highwater\.|io\.debezium\.|io\.confluent\.connect\.avro\.AvroConverter")
+MORE_PLUGINS = re.compile(r"io\.highwater\.|io\.debezium\.|io\.confluent\.connect\.|io\.apicurio\.")
 
 
-@named("more-plugins", "The list of plugins also has Highwater's own connectors and the Avro converter.")
+@named("more-plugins", "The list of plugins also has Highwater's own connectors and those of other products.")
 def _(call, difference):
     return difference.kind == "extra" and call.path.startswith("/connector-plugins") and MORE_PLUGINS.search(difference.at)
 

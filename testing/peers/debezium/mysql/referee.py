@@ -87,7 +87,7 @@ class Debezium:
 
     def wait(self, case: Case, table: str, count: int) -> None:
         """Waits until a table has a number of records."""
-        topic = f"{case.name}.{case.name}.{table}"
+        topic = case.topic(table)
 
         def has_arrived() -> bool:
             return sum(line["topic"] == topic for line in self.lines(case)) >= count
@@ -210,7 +210,7 @@ class Referee:
             self.sql(case, f"INSERT IGNORE INTO {table} VALUES ({row});")
         for case in list(self.cases):
             try:
-                self.wait(case.name, f"{case.name}.{case.name}.{table}", f'"id":{row}')
+                self.wait(case.name, case.topic(table), f'"id":{row}')
                 self.debezium.wait(case, table, row)
             except (RuntimeError, TimeoutError) as error:
                 self.report.fail(f"{case.name}: {error}")

@@ -6,6 +6,7 @@ from itertools import zip_longest
 
 from testing.peers.debezium.case import SCHEMALESS
 
+UNICODE = "io.debezium.schema.DefaultUnicodeTopicNamingStrategy"
 # The values of each column, by its definition. A column is NULL in the rows for which it has no value.
 Columns = Mapping[str, Sequence[object]]
 
@@ -21,6 +22,11 @@ class Case:
     has_gtids: bool = True
     # The first major release of MySQL that can run the SQL.
     release: int = 8
+
+    def topic(self, table: str) -> str:
+        """Returns the topic of a table whose name has only ASCII letters and underscores."""
+        topic = f"{self.name}.{self.name}.{table}"
+        return topic.replace("_", "_u005f") if self.config.get("topic.naming.strategy") == UNICODE else topic
 
 
 INTEGERS: Columns = {
@@ -223,6 +229,44 @@ TAKEOVER_CHANGES = """
     INSERT INTO counted VALUES (8);"""
 NO_DDL = {"include.schema.changes": "false"}
 METADATA = NO_DDL | {"provide.transaction.metadata": "true"}
+CONVERTED: Columns = {
+    "c_boolean BOOLEAN": [0, 1, 2],
+    "c_tiny1 TINYINT(1) NOT NULL DEFAULT 1": [0, 1, 7],
+    "c_tiny TINYINT": [0, 5, 1],
+    "c_tiny_u TINYINT UNSIGNED": [0, 255],
+    "c_flag TINYINT(1)": [0, 1, -3],
+    "c_real REAL": [1.5, -0.1],
+    "c_float FLOAT": [1.5],
+    "c_text VARCHAR(9) CHARSET utf8mb4": ["'é'"],
+}
+BUILT_IN = "io.debezium.connector.binlog.converters."
+CONVERTERS = {
+    "converters": "sink,flags,wide",
+    "sink.type": BUILT_IN + "JdbcSinkDataTypesConverter",
+    "sink.selector.boolean": ".*c_flag",
+    "sink.selector.real": ".*c_real,.*c_float",
+    "sink.selector.string": ".*c_text",
+    "flags.type": BUILT_IN + "TinyIntOneToBooleanConverter",
+    "wide.type": "io.debezium.connector.mysql.converters.TinyIntOneToBooleanConverter",
+    "wide.selector": ".*c_tiny_u",
+    "wide.length.checker": "false",
+}
+BY_TYPE = {"datatype.propagate.source.type": ".+[.]varchar,.+[.]DECIMAL", "column.truncate.to.2.chars": ".*c_latin"}
+UNCHANGED_SETUP = """
+    CREATE TABLE orders (id INT PRIMARY KEY, note VARCHAR(20), seen INT, secret TEXT);
+    INSERT INTO orders VALUES (1, 'a', 0, 'x'), (2, NULL, 0, 'x');"""
+UNCHANGED_CHANGES = """
+    UPDATE orders SET seen = 1;
+    UPDATE orders SET secret = 'y';
+    UPDATE orders SET note = 'a', seen = 2;
+    UPDATE orders SET id = 3 WHERE id = 1;"""
+UNCHANGED = NO_DDL | {
+    "skip.messages.without.change": "true",
+    "column.exclude.list": ".*seen",
+    "column.mask.with.3.chars": ".*secret",
+}
+UNICODE_SETUP = "CREATE TABLE `ü_$ж中` (id INT PRIMARY KEY); INSERT INTO `ü_$ж中` VALUES (1);"
+DRIVER = {"driver.connectTimeout": "60000", "driver.characterEncoding": "UTF-8", "driver.tcpKeepAlive": "true"}
 
 CASES = [
     values_case("types", TABLES | {"durations": DURATIONS}, {}),
@@ -230,6 +274,11 @@ CASES = [
     values_case("modes", TABLES | UNSIGNED, MODES),
     values_case("big_precise", UNSIGNED, {"bigint.unsigned.handling.mode": "precise"}),
     values_case("vectors", {"vectors": VECTORS}, {}, release=9),
+    values_case("converters", {"converted": CONVERTED}, CONVERTERS),
+    values_case("column_types", TABLES, {"column.propagate.source.type": ".*"}),
+    values_case("data_types", {"texts": TEXTS, "fractions": FRACTIONS}, BY_TYPE | DRIVER),
+    Case("unchanged", UNCHANGED_SETUP, UNCHANGED_CHANGES, UNCHANGED),
+    Case("unicode", UNICODE_SETUP, "INSERT INTO `ü_$ж中` VALUES (2);", NO_DDL | {"topic.naming.strategy": UNICODE}),
     Case("changes", SETUP, CHANGES),
     Case("metadata", SETUP, CHANGES, METADATA),
     Case("metadata_by_file", SETUP, CHANGES, METADATA, has_gtids=False),

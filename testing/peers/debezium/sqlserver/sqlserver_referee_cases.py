@@ -43,7 +43,9 @@ CASES = [
     every_type("types", {}),
     every_type("types_as_text", {"decimal.handling.mode": "string", "binary.handling.mode": "hex"}),
     every_type("types_for_connect", {"decimal.handling.mode": "double", "time.precision.mode": "connect"}),
+    every_type("types_propagated", {"column.propagate.source.type": ".*"}),
     Case("changes", TABLES, CHANGES),
+    Case("unchanged", TABLES, CHANGES, {"column.exclude.list": "dbo.pairs.n", "skip.messages.without.change": "true"}),
     Case(
         "filtered",
         TABLES,
