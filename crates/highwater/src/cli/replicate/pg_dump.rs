@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use highwater_database::Address;
+
 use crate::cli::capture::RETRY;
 use crate::cli::endpoint::Endpoint;
 use crate::error::{CliError, Exit, blocking};
@@ -47,18 +49,11 @@ fn programs() -> Vec<PathBuf> {
 
 impl PgDump {
     pub(super) fn of(source: &Endpoint) -> Self {
-        let names = [
-            ("PGHOST", "hostname"),
-            ("PGPORT", "port"),
-            ("PGUSER", "user"),
-            ("PGPASSWORD", "password"),
-            ("PGDATABASE", "dbname"),
-            ("PGSSLMODE", "sslmode"),
-            ("PGSSLROOTCERT", "sslrootcert"),
-            ("PGSSLCERT", "sslcert"),
-            ("PGSSLKEY", "sslkey"),
-        ];
-        Self { environment: names.map(|(name, key)| (name, source.part(key).to_owned())).into() }
+        let environment = match source.address() {
+            Address::Postgres(login) => login.libpq_environment(),
+            Address::MySql(..) => Vec::new(),
+        };
+        Self { environment }
     }
 
     /// Returns the schema as SQL, without the `excluded` tables, whose names must be quoted.
