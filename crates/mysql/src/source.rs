@@ -107,7 +107,7 @@ impl DatabaseSource for MySqlSource {
     }
 
     fn next_job(&mut self) -> Option<TableName> {
-        self.schedule.next(&self.cx.jobs)
+        self.schedule.next(&self.cx)
     }
 
     async fn read_chunk(&mut self, table: &TableName) -> Result<bool> {

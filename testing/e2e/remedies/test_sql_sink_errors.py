@@ -11,6 +11,34 @@ class Postgres(SinkTest):
         self.replicate({"connection.password": "wrong-password"})
         self.recover("SQL_SINK_LOGIN_REFUSED", patch={"connection.password": PASSWORD})
 
+    def test_foreign_key_refers_to_a_table_that_is_recreated(self) -> None:
+        self.source("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1)")
+        self.replicate(FOLLOW, FOLLOWED)
+        self.shows("SELECT id FROM p", "1")
+        self.target("CREATE TABLE own (p int, FOREIGN KEY (p) REFERENCES p (id))")
+        self.source("DROP TABLE p; CREATE TABLE p (id text PRIMARY KEY); INSERT INTO p VALUES ('new')")
+        self.recover("SQL_SINK_TABLE", "drop the foreign keys")
+        self.shows("SELECT id FROM p", "new")
+
+    def test_foreign_key_has_rows_of_a_table_that_is_recreated(self) -> None:
+        self.source("CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1)")
+        self.replicate(FOLLOW, FOLLOWED)
+        self.shows("SELECT id FROM p", "1")
+        self.target("CREATE TABLE own (p int, FOREIGN KEY (p) REFERENCES p (id)); INSERT INTO own VALUES (1)")
+        self.source("DROP TABLE p; CREATE TABLE p (id text PRIMARY KEY); INSERT INTO p VALUES ('new')")
+        self.recover("SQL_SINK_TABLE", "drop the foreign keys")
+        self.shows("SELECT id FROM p", "new")
+
+    def test_excluded_field_is_renamed_on_a_table_topic(self) -> None:
+        self.source("ALTER TABLE t ADD ssn text DEFAULT 'hush'")
+        sink = {"topics": f"{self.name}.public.t", "field.exclude.list": "ssn"}
+        self.replicate(sink, {"topic.routing": "table"})
+        self.settle()
+        self.source("ALTER TABLE t RENAME ssn TO tax")
+        self.insert("renamed")
+        self.recover("SQL_SINK_TABLE", patch={"field.exclude.list": "ssn,tax"})
+        self.has_columns("t", "id", "note")
+
     def test_missing_table(self) -> None:
         self.replicate({"schema.evolution": "none"})
         self.recover("SQL_SINK_TABLE", "schema.evolution=basic")
@@ -235,6 +263,7 @@ class MySql(SinkTest):
     migrate = Postgres.migrate
     test_key_changed_at_the_source = Postgres.test_key_changed_at_the_source
     test_rename_is_made_by_hand = Postgres.test_rename_is_made_by_hand
+    test_foreign_key_refers_to_a_table_that_is_recreated = Postgres.test_foreign_key_refers_to_a_table_that_is_recreated
     test_column_name_is_taken = Postgres.test_column_name_is_taken
     test_table_name_is_taken = Postgres.test_table_name_is_taken
 

@@ -10,6 +10,9 @@ use super::{inflate, json, value};
 
 const PARTIAL_UPDATE: u8 = 39;
 
+/// The flag of a row event whose session had `foreign_key_checks=0`.
+const NO_FOREIGN_KEY_CHECKS: u64 = 2;
+
 /// The operation of a row event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
@@ -58,6 +61,8 @@ impl Field<'_> {
 /// A row event.
 pub(crate) struct Rows<'a> {
     pub(crate) action: Action,
+    /// Whether the session had `foreign_key_checks=1`, so that foreign key actions ran.
+    pub(crate) checks_foreign_keys: bool,
     is_partial: bool,
     width: usize,
     /// The bitmaps of the columns that are present in the first and in the second image.
@@ -73,7 +78,8 @@ pub(crate) fn table_id(event: &Event) -> Parsed<u64> {
 impl<'a> Rows<'a> {
     pub(crate) fn read(event: &'a Event, action: Action) -> Parsed<Self> {
         let mut reader = Reader(&event.body);
-        reader.take(8)?;
+        reader.take(6)?;
+        let checks_foreign_keys = reader.le(2)? & NO_FOREIGN_KEY_CHECKS == 0;
         if matches!(event.kind, 30..=32 | PARTIAL_UPDATE | 169..=171) {
             let extra = reader.le(2)?.saturating_sub(2);
             reader.take(extra as usize)?;
@@ -84,6 +90,7 @@ impl<'a> Rows<'a> {
         let images = if event.kind >= 166 { inflate(reader.0)?.into() } else { reader.0.into() };
         Ok(Self {
             action,
+            checks_foreign_keys,
             is_partial: event.kind == PARTIAL_UPDATE,
             width,
             present: [first, second],

@@ -4,6 +4,7 @@
 //! A restart must number each transaction's events as before. So whatever changes the state of the
 //! tables, and cannot be derived from the log again, is stored before any further record is written.
 
+mod cascades;
 mod progress;
 mod transaction;
 mod window;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::debezium::Signal;
 use highwater_cdc::source::Command;
 use highwater_cdc::{Cell, Op};
-use highwater_connector::{ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind, NO_CASCADE_HEADER};
 use highwater_database::mysql::reader::lossy;
 
 use super::{Window, key_of, sort_key};
@@ -23,7 +23,7 @@ use crate::source::Context;
 use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker};
 
 /// The before and the after image of a row.
-type Images<'a> = [Option<&'a [Field<'a>]>; 2];
+pub(super) type Images<'a> = [Option<&'a [Field<'a>]>; 2];
 
 /// The state needed to turn the binlog events of one committed transaction into records.
 pub(super) struct Delivery<'a> {
@@ -116,11 +116,30 @@ impl Delivery<'_> {
             rows.next(&layout.storage, &mut reader, &mut images).map_err(malformed)?;
             let is_row = |image: &&[Field<'_>]| !image.is_empty() && !layout.is_history(image);
             let mut change = images.each_ref().map(|image| Some(&image[..]).filter(is_row));
+            let logged = change;
             if let Some(reach) = &reach {
                 self.during_snapshot(&mapped.name, layout, change);
                 change = change.map(|image| image.filter(|image| is_reached(reach, layout, image)));
             }
+            let first = self.cx.output.records.len();
             self.row(&mapped, layout, change, event, row)?;
+            if !mapped.cascades.is_empty() {
+                let is_delivered =
+                    logged.map(|image| image.is_some()) == change.map(|image| image.is_some());
+                if !rows.checks_foreign_keys || !is_delivered {
+                    let header = (NO_CASCADE_HEADER, "1".into());
+                    let records = self.cx.output.records[first..].iter_mut();
+                    records
+                        .filter(|record| record.hw.is_some())
+                        .for_each(|record| record.headers.push(header.clone()));
+                }
+                if rows.checks_foreign_keys
+                    && !self.cx.jobs.is_idle()
+                    && !self.cx.shared().is_per_table
+                {
+                    self.cascade_during_snapshots(&mapped.cascades, layout, logged, is_delivered);
+                }
+            }
             if is_signal {
                 let [_, inserted] = &images;
                 self.signal(layout, inserted);

@@ -53,6 +53,8 @@ pub(crate) struct Window {
     pub(crate) transactions: u64,
     /// Whether the collected changes are unusable, so that the chunk must be read again.
     pub(crate) is_void: bool,
+    /// Whether a foreign key action may have changed rows of the table without row events.
+    pub(crate) has_cascades: bool,
     names: Vec<String>,
     changes: Vec<[Option<OwnedRow>; 2]>,
     bytes: usize,
@@ -65,6 +67,7 @@ impl Window {
             table: table.clone(),
             transactions: 0,
             is_void: false,
+            has_cascades: false,
             names,
             changes: Vec::new(),
             bytes: 0,
@@ -72,7 +75,7 @@ impl Window {
     }
 
     pub(crate) const fn is_quiet(&self) -> bool {
-        !self.is_void && self.changes.is_empty()
+        !self.is_void && !self.has_cascades && self.changes.is_empty()
     }
 
     /// Adds the before and the after image of a change.

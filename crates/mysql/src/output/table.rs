@@ -11,7 +11,7 @@ use highwater_cdc::schema::{
     At, ColumnSchema, Key, ObservedColumns, SchemaChange, SchemaHistory, TableSchema,
 };
 use highwater_cdc::source::{Name as _, Output};
-use highwater_connector::{Column, ConnectorError, Position, TableIdentity};
+use highwater_connector::{Cascade, Column, ConnectorError, Position, TableIdentity};
 
 use crate::binlog::rows::Field;
 use crate::error::{DIALECT, Result};
@@ -159,6 +159,7 @@ impl<'a> Shape<'a> {
         self,
         settings: &Settings,
         output: &mut Output,
+        cascades: Vec<Cascade>,
         at: At<'_>,
         position: Arc<dyn Position>,
     ) -> Result<Described> {
@@ -182,7 +183,7 @@ impl<'a> Shape<'a> {
             columns: listed.collect(),
             keys_certain: true,
             nulls_certain: true,
-            identity: TableIdentity { hidden: followed.hidden, ..identity(definition) },
+            identity: TableIdentity { hidden: followed.hidden, cascades, ..identity(definition) },
         };
         let resolved = output.history.resolve(&name.to_string(), observed, at);
         if resolved.fresh {

@@ -14,6 +14,7 @@ mod chunk;
 mod query;
 mod read;
 mod readers;
+mod recheck;
 pub(crate) mod request;
 mod schedule;
 mod step;

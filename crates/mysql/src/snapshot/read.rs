@@ -61,8 +61,13 @@ impl Step<'_> {
             return Err(ClientError::Server(0, why.to_owned()));
         }
         self.source.catch_up().await?;
+        let has_cascades =
+            self.source.log.window.as_ref().is_some_and(|window| window.has_cascades);
         let chunk = self.close_window(&job).and_then(|window| fetched.merge(window, layout, &job));
         let Some(chunk) = chunk else { return Ok(false) };
+        if has_cascades && !self.has_same_parents(layout, &job, &chunk.rows).await? {
+            return Ok(false);
+        }
         let last = match chunk.is_last && !chunk.rows.is_empty() {
             true => Some(self.last_mark(&job).await?),
             false => None,

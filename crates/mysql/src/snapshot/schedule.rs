@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use highwater_cdc::source::Jobs;
-
 use crate::name::TableName;
-use crate::tracking::Cursor;
+use crate::source::Context;
+use crate::tracking::awaits_parent;
 
 /// The number of rows in a table's first chunk, when the row size is not known yet.
 const FIRST_CHUNK_ROWS: usize = 256;
@@ -49,15 +48,19 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Returns the table whose snapshot job runs next. Returns `None` if no job can run, or if the
     /// next job is waiting to retry.
-    pub(crate) fn next(&mut self, jobs: &Jobs<TableName, Cursor>) -> Option<TableName> {
+    pub(crate) fn next(&mut self, cx: &Context) -> Option<TableName> {
+        let jobs = &cx.jobs;
         self.reading.take_if(|reading| jobs.job(&reading.name).is_none());
         self.deferred.retain(|name| jobs.job(name).is_some());
         self.locked.retain(|name, _| jobs.job(name).is_some());
         let is_due =
             |name: &&TableName| self.locked.get(*name).is_none_or(|until| *until <= Instant::now());
         let mut names = jobs.runnable().map(|(name, _)| name).filter(is_due);
-        let name =
-            names.clone().find(|name| !self.deferred.contains(*name)).or_else(|| names.next())?;
+        let mut ready = names.clone().filter(|name| !self.deferred.contains(*name));
+        let parent = ready.clone().find(|name| !awaits_parent(cx, name));
+        // Tables can refer to each other in a cycle.
+        let is_first = |name: &&TableName| jobs.job(name).is_some_and(|job| job.is_first);
+        let name = parent.or_else(|| ready.find(is_first)).or_else(|| names.next())?;
         let waits = self.current(name).is_some_and(|reading| reading.not_before > Instant::now());
         (!waits).then(|| name.clone())
     }

@@ -42,7 +42,7 @@ impl Step<'_> {
             self.check_definition().await?;
         }
         let MySqlSource { cx, schedule, tracker, log, .. } = &mut *self.source;
-        let job = cx.jobs.job(name).filter(|_| schedule.next(&cx.jobs).as_ref() == Some(name));
+        let job = cx.jobs.job(name).filter(|_| schedule.next(cx).as_ref() == Some(name));
         let Some(job) = job.cloned() else { return Ok(true) };
         if job.cursor.is_read {
             return self.sweep(&job).await.map(|()| true);

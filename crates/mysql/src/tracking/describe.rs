@@ -96,7 +96,12 @@ impl Tracker {
                 definition.restricted.extend(definition.columns[index].id.clone());
             }
         }
+        let was_cascading = self.cascading.contains(name);
         self.note_foreign_keys(cx, name, known.as_mut());
+        // The descriptions of other tables list this table's foreign keys.
+        if was_cascading || self.cascading.contains(name) {
+            self.maps = super::maps::Cache::default();
+        }
         self.maps.forget(name);
         cx.state.set_table(name, known);
     }
@@ -113,7 +118,8 @@ impl Tracker {
         let at = (&*self.era.position(open.position()), open.index);
         let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
         self.review(cx, name, &shape, &open.end)?;
-        shape.describe(&cx.settings, &mut cx.output, at, open.after(open.index))
+        let cascades = self.cascades(cx, name);
+        shape.describe(&cx.settings, &mut cx.output, cascades, at, open.after(open.index))
     }
 
     /// Returns the schema version for encoding the rows of `event`. First writes a `ddl` record if
@@ -146,7 +152,9 @@ impl Tracker {
         let at = (&*self.era.position(&point), 0);
         let shape = Shape::new(&cx.settings, &cx.output.history, name, definition, at);
         show_warnings(cx, name, &shape);
-        let described = shape.describe(&cx.settings, &mut cx.output, at, position.clone())?;
+        let cascades = self.cascades(cx, name);
+        let described =
+            shape.describe(&cx.settings, &mut cx.output, cascades, at, position.clone())?;
         if described.is_fresh || described.change.is_some() {
             next_point(cx, location);
         }

@@ -35,6 +35,8 @@ pub(crate) struct Mapped {
     pub(crate) rows: MappedRows,
     /// The table version for the records, prepared when the first row is delivered.
     pub(crate) table: OnceLock<Table>,
+    /// The foreign keys with unlogged actions that the table's changes can reach.
+    pub(crate) cascades: Vec<highwater_connector::Cascade>,
 }
 
 #[derive(Debug)]
@@ -116,7 +118,8 @@ impl Tracker {
         self.catalog.load_collations(&map).await?;
         // Boxed, so that the future of every event does not have to hold this rare one.
         let rows = Box::pin(self.columns(cx, open, &name, &map)).await?;
-        let mapped = Arc::new(Mapped { name, rows, table: OnceLock::new() });
+        let cascades = self.cascades(cx, &name);
+        let mapped = Arc::new(Mapped { name, rows, cascades, table: OnceLock::new() });
         let number = (!map.is_complete()).then_some(head.id);
         let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked };
         self.maps.0.insert(event.body[6..].into(), cached);

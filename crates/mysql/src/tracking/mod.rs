@@ -5,6 +5,7 @@
 //! the stored tables with the dictionary. `known` and `plan` hold their decisions. `describe` and
 //! `stale` tell consumers about the results.
 
+mod cascades;
 mod describe;
 mod foreign_keys;
 mod known;
@@ -24,6 +25,7 @@ use highwater_cdc::filter::work_table_notice;
 use crate::catalog::Catalog;
 use crate::name::TableName;
 use crate::source::Context;
+pub(crate) use cascades::awaits_parent;
 pub(crate) use describe::{Era, next_point};
 pub(crate) use known::Known;
 pub(crate) use listing::{Captured, Vantage};

@@ -310,6 +310,36 @@ async fn a_hidden_column_stays_hidden_under_the_name_of_a_column_that_was_droppe
     assert!(!log_contains(&pipeline, "secret"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hidden_column_stays_hidden_through_unlogged_drops_renames_and_additions() {
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, n INT, card TEXT); INSERT INTO t VALUES (1, 1, 'secret')";
+    let settings = [("column.exclude.list", "$DB.t.card")];
+    for (renamed, added) in [("n", "x"), ("x", "card"), ("n", "card")] {
+        let mut pipeline = Pipeline::started(Server::shared(true), setup, &settings).await;
+        let statements = format!(
+            "SET sql_log_bin = 0; ALTER TABLE t DROP n; ALTER TABLE t RENAME COLUMN card TO {renamed}; \
+             ALTER TABLE t ADD {added} TEXT; SET sql_log_bin = 1; INSERT INTO t VALUES (2, 'secret', NULL)"
+        );
+        during_a_stop(&mut pipeline, &statements).await;
+        assert_eq!(pipeline.copy_of("t").len(), 2);
+        assert!(!log_contains(&pipeline, "secret"), "{statements}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_for_the_new_name_hides_the_backlog_although_another_table_has_the_old_name() {
+    let setup =
+        "CREATE TABLE t (id INT PRIMARY KEY, card TEXT); INSERT INTO t VALUES (1, 'secret')";
+    let settings = [("column.exclude.list", "$DB.t.card")];
+    let mut pipeline = Pipeline::started(Server::shared(true), setup, &settings).await;
+    pipeline.stop();
+    pipeline.set("column.exclude.list", "$DB.archive.card");
+    let statements = "INSERT INTO t VALUES (2, 'secret'); RENAME TABLE t TO archive; CREATE TABLE t LIKE archive";
+    during_a_stop(&mut pipeline, statements).await;
+    pipeline.assert_copied("archive", &["id"]);
+    assert!(!log_contains(&pipeline, "secret"));
+}
+
 /// Removes the fields that release 0.2.0 does not write.
 fn without_ids(value: &mut Value) {
     if let Some(object) = value.as_object_mut() {

@@ -7,12 +7,13 @@ use crate::sql::{Dialect as _, literal};
 use crate::types::Engine;
 
 impl Target {
-    /// Returns the statements that drop the foreign keys which use one of a table's `columns`, as a
-    /// referring or as a referenced column.
+    /// Returns the statements that drop the foreign keys which use one of a table's `columns`. The
+    /// table's own keys are included only if `with_own` is true.
     pub(crate) async fn foreign_key_removals(
         &mut self,
         name: &TableName,
         columns: &[String],
+        with_own: bool,
     ) -> Result<Vec<String>> {
         let engine = self.engine();
         let columns: Vec<_> = columns.iter().map(|column| literal(column)).collect();
@@ -20,7 +21,7 @@ impl Target {
         let sql = match engine {
             Engine::Postgres => format!(
                 "SELECT DISTINCT nspname, relname, conname FROM pg_catalog.pg_constraint
-                 JOIN pg_catalog.pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)
+                 JOIN pg_catalog.pg_attribute ON {with_own} AND attrelid = conrelid AND attnum = ANY (conkey)
                      OR attrelid = confrelid AND attnum = ANY (confkey)
                  JOIN pg_catalog.pg_class c ON c.oid = conrelid
                  JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
@@ -34,7 +35,7 @@ impl Target {
                     "SELECT DISTINCT table_schema, table_name, constraint_name FROM information_schema.key_column_usage
                      WHERE referenced_table_schema = {schema} AND referenced_table_name = {table}
                          AND referenced_column_name IN ({columns})
-                     OR table_schema = {schema} AND table_name = {table} AND column_name IN ({columns})
+                     OR {with_own} AND table_schema = {schema} AND table_name = {table} AND column_name IN ({columns})
                          AND referenced_table_name IS NOT NULL"
                 )
             }

@@ -342,7 +342,7 @@ impl Applier {
         error: ConnectorError,
         sql: &str,
     ) -> ConnectorError {
-        let (mut error, table) = (self.not_altered(error, sql), planner.table);
+        let (error, table) = (self.not_altered(error, sql), planner.table);
         let columns = match (step, &table.primary_key) {
             _ if error.retry == Retry::Backoff || !table.is_linked => return error,
             (Step::Retype { name, .. } | Step::Drop { name }, _) => std::slice::from_ref(name),
@@ -350,21 +350,24 @@ impl Applier {
             _ => return error,
         };
         let removals =
-            self.target.foreign_key_removals(&table.name, columns).await.unwrap_or_default();
-        if !removals.is_empty() {
-            error.remedy = format!(
-                "drop the foreign keys that use the column: {}, then run highwater connector restart {CONNECTOR_NAME}",
-                removals.join("; ")
-            );
-        }
-        error
+            self.target.foreign_key_removals(&table.name, columns, true).await.unwrap_or_default();
+        dropping_keys(error, &removals)
     }
 
     /// Removes all rows of a table.
     pub(super) async fn empty(&mut self, shape: &Shape, table: &Table) -> Result<u64> {
         let binding =
             Binding::new(self.settings.engine(), &shape.bare(), &Arc::new(table.clone()))?;
-        self.clear_where(&[&binding], &[None]).await
+        // PostgreSQL answers no query after the error.
+        let (columns, mut removals) = (table.keys.concat(), Vec::new());
+        if table.is_linked && !columns.is_empty() {
+            removals = self.target.foreign_key_removals(&table.name, &columns, false).await?;
+        }
+        self.clear_where(&[&binding], &[None]).await.map_err(|error| {
+            // With the checks off, the keys would still prevent a change of the table's columns.
+            let is_violation = error.remedy.contains("foreign.key.checks");
+            if is_violation { dropping_keys(error, &removals) } else { error }
+        })
     }
 
     /// Runs one statement of a schema change. A transaction is open afterwards, also after an error.
@@ -433,6 +436,17 @@ fn mapped(
     }
     let (wanted, placed) = (Arc::clone(shape), mapping.place(shape, is_passive));
     Placement::Mapped { wanted, placed, mapping: Box::new(mapping) }
+}
+
+/// Replaces the remedy of `error` with the statements `removals`, which drop foreign keys, if there are any.
+fn dropping_keys(mut error: ConnectorError, removals: &[String]) -> ConnectorError {
+    if !removals.is_empty() {
+        error.remedy = format!(
+            "drop the foreign keys that prevent it: {}, then run highwater connector restart {CONNECTOR_NAME}",
+            removals.join("; ")
+        );
+    }
+    error
 }
 
 fn by_name(subject: Subject<'_>) -> Placement {

@@ -1,19 +1,22 @@
 //! Checks the target database's tables after the sink has caught up, and requests snapshots to
 //! refill dropped tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
 use highwater_connector::{name_part, qualified_name};
-use highwater_verify::{Cause, Database, Engine, Listed, TableName};
+use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
 use super::checks::{OFFSETS, root_of};
+use super::replaced::{delivers_all_rows, has_rows, is_replaced, is_set_aside};
 use super::{
     Connectors, STATEMENT_TIMEOUT, evolution, has_snapshot_rows, own_path, request_snapshots,
     table_format,
 };
 use crate::cli::api::Api;
+use crate::cli::connector::outcome::Watch;
+use crate::cli::connector::status::warnings;
 use crate::cli::endpoint::{Endpoint, selected};
 use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain, shell_word};
@@ -46,6 +49,7 @@ pub(super) enum TargetState {
 /// A source table that the target should have.
 struct Expected {
     table: String,
+    /// Whether the target table is gone, or was replaced or emptied by somebody else.
     is_missing: bool,
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
@@ -215,7 +219,7 @@ impl<'a> Copies<'a> {
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
         let written =
             own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
-        // A row without a source table has a copy's state as JSON.
+        // A row without a source table has a copy's state or mapping as JSON.
         let states = written.iter().filter(|row| row.first().is_some_and(String::is_empty));
         let states: Vec<Value> =
             states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
@@ -223,12 +227,12 @@ impl<'a> Copies<'a> {
             target.engine == Engine::MySql || settings["quote.identifiers"] == "false";
         let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
         let qualified = |name: &TableName| qualified_name(&name.schema, &name.table);
-        let mut existing = BTreeSet::new();
+        let mut existing = BTreeMap::new();
         for name in target.tables().await?.into_iter().map(|it| it.name) {
-            existing.insert(folded(&qualified(&name)));
-            existing.extend(
-                (name == names.unqualified(&name.table)).then(|| folded(&name_part(&name.table))),
-            );
+            if name == names.unqualified(&name.table) {
+                existing.insert(folded(&name_part(&name.table)), name.clone());
+            }
+            existing.insert(folded(&qualified(&name)), name);
         }
         // These settings can rename a table, or leave it out.
         let is_predictable =
@@ -238,13 +242,28 @@ impl<'a> Copies<'a> {
             Engine::MySql => String::new(),
         };
         let full_name = |name: &TableName| format!("{database}{}", qualified(name));
-        let copy_of = |name: &TableName| {
+        let copies_of = |name: &TableName| {
             let full = full_name(name);
-            written.iter().find(|row| row.first() == Some(&full))?.last().cloned()
+            written
+                .iter()
+                .filter(move |row| row.first() == Some(&full))
+                .filter_map(|row| row.last())
+        };
+        let copy_of = |name: &TableName| {
+            copies_of(name).find(|copy| !is_set_aside(copy) || is_set_aside(&name.table)).cloned()
         };
         let all = source.tables().await?;
-        let expected = |listed: &Listed| {
-            let table = Some(qualified(&listed.name)).filter(|table| described.contains(table))?;
+        // A table can be empty for a moment, so an empty copy is refilled once and is never an error.
+        let checks_rows = is_predictable
+            && has_snapshot_rows(config)
+            && delivers_all_rows(config)
+            && !self.has_refilled;
+        let mut expected = Vec::new();
+        for listed in &selected(config, &all)? {
+            let table = qualified(&listed.name);
+            if !described.contains(&table) {
+                continue;
+            }
             // A partition without a table of its own in the target is part of its root's copy.
             let name = match evolution::follows(settings) && copy_of(&listed.name).is_none() {
                 true => root_of(listed, &all),
@@ -253,14 +272,46 @@ impl<'a> Copies<'a> {
             let (full, written) = (full_name(name), copy_of(name));
             let is_created = is_predictable && !name.table.starts_with("highwater_");
             let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
-            let is_missing = copy.is_some_and(|copy| !existing.contains(&folded(&copy)));
+            let found = copy.map(|copy| existing.get(&folded(&copy)));
             let state = states.iter().find(|state| state["source"] == *full);
             let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
-            let is_written = written.is_some() || state.is_some_and(|it| it["is_written"] == true);
-            Some(Expected { table, is_missing, is_written, defect })
-        };
-        Ok(selected(config, &all)?.iter().filter_map(expected).collect())
+            let is_written = copies_of(name).next().is_some()
+                || state.is_some_and(|it| it["is_written"] == true);
+            let mut is_missing = found == Some(None);
+            if let Some(copy) = found.flatten().filter(|_| is_written && defect.is_none()) {
+                let is_mapping = |stored: &&Value| {
+                    stored["origin"][1] == *full
+                        && stored["is_dropped"] == false
+                        && stored["table"]["table"] == *copy.table
+                };
+                let marker = states
+                    .iter()
+                    .find(is_mapping)
+                    .map_or(&Value::Null, |mapping| &mapping["marker"]);
+                is_missing = is_replaced(target, copy, marker).await?
+                    || checks_rows
+                        && has_rows(target, copy, false).await == Some(false)
+                        && has_rows(source, &listed.name, true).await == Some(true);
+            }
+            expected.push(Expected { table, is_missing, is_written, defect });
+        }
+        Ok(expected)
     }
+}
+
+/// Returns the source connector's warnings that announce a snapshot which has already ended.
+pub(super) async fn finished_snapshot_warnings(api: &Api, source: &str) -> HashSet<String> {
+    let status = Watch::new(api, source).status().await.unwrap_or_default();
+    let report = api.get(&own_path(source, "/snapshots")).await.unwrap_or_default();
+    let is_finished = |warning: &&str| {
+        let Some(start) = warning.strip_suffix(" is read in a snapshot") else { return false };
+        let mut entries = items(&report["tables"]).iter();
+        !entries.any(|entry| {
+            entry["state"] != "completed"
+                && start.ends_with(&format!("; {}", plain(&entry["table"])))
+        })
+    };
+    warnings(&status).into_iter().filter(is_finished).map(str::to_owned).collect()
 }
 
 /// Reads `columns` from this sink's rows in one of its bookkeeping tables in the target. Returns no

@@ -16,6 +16,7 @@ pub(super) mod goal;
 mod log_position;
 mod pg_dump;
 mod progress;
+mod replaced;
 pub(super) mod schema;
 
 use std::cell::Cell;

@@ -37,7 +37,8 @@ pub(super) async fn show(
         return Ok(());
     }
     let mut progress = output::Progress::new();
-    let (mut source_warnings, mut sink_warnings) = (HashSet::new(), HashSet::new());
+    let mut source_warnings = super::copies::finished_snapshot_warnings(api, names.source).await;
+    let mut sink_warnings = HashSet::new();
     tokio::select! {
         reached = Box::pin(reaching) => reached,
         failed = follow(api, format, names, &mut progress, &mut first_copy) => failed,

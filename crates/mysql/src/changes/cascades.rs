@@ -1,0 +1,85 @@
+//! Keeps running snapshots correct when a change runs foreign key actions that are not logged.
+
+use highwater_cdc::source::Name as _;
+use highwater_connector::{Cascade, CascadeColumn, KeyAction};
+
+use super::transaction::{Delivery, Images};
+use crate::binlog::rows::Field;
+use crate::name::TableName;
+use crate::schema::Layout;
+use crate::source::Context;
+use crate::tracking::{Job, Reach};
+
+/// Returns true if a change of a row in the key's parent table runs an action of the key.
+fn acts(key: &Cascade, layout: &Layout, change: Images<'_>) -> bool {
+    match change {
+        [Some(_), None] => key.on_delete != KeyAction::None,
+        [Some(old), Some(new)] => {
+            let may_change = |column: &CascadeColumn| {
+                let index = layout.definition.index_of(&column.name);
+                index.is_none_or(|at| new[at] != Field::Absent && new[at] != old[at])
+            };
+            key.on_update != KeyAction::None
+                && (key.parent_columns.is_empty() || key.parent_columns.iter().any(may_change))
+        }
+        [None, _] => false,
+    }
+}
+
+/// Returns true if an update through `key` can move a child row past the snapshot that is reading it.
+fn moves_unread_rows(cx: &Context, child: &TableName, key: &Cascade) -> bool {
+    let table = cx.state.tables().get(child).and_then(|known| known.definition());
+    key.on_update == KeyAction::Cascade
+        && cx.jobs.job(child).is_some_and(|job| job.cursor.began.is_some())
+        && table
+            .is_some_and(|table| key.columns.iter().any(|column| table.key.contains(&column.name)))
+}
+
+/// Makes sure that a snapshot of `name` begins after this point. A running snapshot is completed first.
+fn read_again(cx: &mut Context, name: &TableName) {
+    let reason = "a foreign key changed its rows during a snapshot";
+    let condition = cx.settings.snapshot_condition(name);
+    cx.jobs.change_table(name, |table| {
+        if table.jobs.iter().all(|job| job.cursor.began.is_some() || job.condition != condition) {
+            let reason = Some(reason.to_owned());
+            table.jobs.push_back(Job { reason, condition, ..Job::default() });
+        }
+    });
+}
+
+impl Delivery<'_> {
+    /// Handles a change of a parent row while snapshots are unfinished. A child table is read again
+    /// if consumers lack the records from which they would repeat the action.
+    ///
+    /// `is_delivered` is false if the change is left to the parent's first snapshot.
+    pub(super) fn cascade_during_snapshots(
+        &mut self,
+        cascades: &[Cascade],
+        layout: &Layout,
+        change: Images<'_>,
+        is_delivered: bool,
+    ) {
+        let is_own = |key: &&Cascade| Some(&key.parent_id) == layout.definition.id.as_ref();
+        let direct = cascades.iter().filter(is_own).filter(|key| acts(key, layout, change));
+        // Each key comes with whether consumers have all parent rows that the change reached.
+        let mut pending: Vec<_> = direct.map(|key| (key, is_delivered)).collect();
+        let (mut followed, is_update) = (Vec::new(), change[1].is_some());
+        while let Some((key, has_parents)) = pending.pop() {
+            let Some(child) = TableName::parse(&key.table) else { continue };
+            if let Some(window) = self.window.as_mut().filter(|window| window.table == child) {
+                window.has_cascades = true;
+            }
+            let job = self.cx.jobs.job(&child);
+            let is_complete = has_parents && job.is_none_or(|job| !job.is_first);
+            let has_rows = job.is_none_or(|job| job.cursor.reach != Reach::Nothing);
+            if has_rows && (!has_parents || is_update && moves_unread_rows(self.cx, &child, key)) {
+                read_again(self.cx, &child);
+            }
+            if !followed.contains(&(&key.table_id, is_complete)) {
+                followed.push((&key.table_id, is_complete));
+                let next = cascades.iter().filter(|next| next.parent_id == key.table_id);
+                pending.extend(next.map(|next| (next, is_complete)));
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Detects the rows of a chunk that an unlogged foreign key action changed after they were read.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use highwater_database::mysql::ClientError;
+
+use super::Step;
+use super::boundary::Boundary;
+use super::query::{select, select_keys};
+use super::readers::ChunkQuery;
+use crate::binlog::rows::Field;
+use crate::catalog::is_visible;
+use crate::changes::{OwnedRow, key_of};
+use crate::schema::Layout;
+use crate::source::MySqlSource;
+use crate::tracking::{Job, Tracker};
+
+impl Step<'_> {
+    /// Reads a chunk a second time, and returns true if all its `rows` still exist and refer to the
+    /// same parent rows. No action up to the stream's position has then changed them.
+    pub(super) async fn has_same_parents(
+        &mut self,
+        layout: &Arc<Layout>,
+        job: &Job,
+        rows: &[OwnedRow],
+    ) -> Result<bool, ClientError> {
+        let MySqlSource { cx, tracker, log, schedule, readers, .. } = &mut *self.source;
+        let (name, definition, condition) =
+            (self.name, &layout.definition, job.condition.as_deref());
+        let session = tracker.catalog.session().await?;
+        if !is_visible(session, &log.progress.at, &log.progress.seen, 0).await? {
+            return Ok(false);
+        }
+        let shape = Tracker::newest_shape(cx, name, definition);
+        let stored = cx.state.tables().get(name).and_then(|known| known.definition());
+        let keys = stored.into_iter().flat_map(|table| &table.foreign_keys);
+        let index_of = |name: &String| {
+            definition.columns.iter().position(|own| own.name.eq_ignore_ascii_case(name))
+        };
+        let mut referring: Vec<usize> =
+            keys.flat_map(|key| &key.columns).filter_map(index_of).collect();
+        referring.retain(|at| !shape.columns[*at].is_excluded);
+        let all = select(name, definition, &shape, condition);
+        let mut unseen: HashMap<_, _> = rows.iter().map(|row| (key_of(layout, row), row)).collect();
+        // Rows may have been inserted among those of the chunk.
+        let (mut after, mut room) = (Boundary::stored(&job.cursor), 2 * rows.len());
+        while !unseen.is_empty() && room > 0 {
+            let query = ChunkQuery {
+                layout: Arc::clone(layout),
+                rows: all.clone(),
+                keys: select_keys(name, definition, condition),
+                limit: schedule.select(name).limit.min(rows.len()),
+            };
+            let fetched = readers.fetch(&mut tracker.catalog, query, after).await?;
+            for now in &fetched.rows {
+                let Some(row) = unseen.remove(&key_of(layout, now)) else { continue };
+                if referring.iter().any(|at| row[*at] != Field::Absent && row[*at] != now[*at]) {
+                    return Ok(false);
+                }
+            }
+            room = if fetched.is_last { 0 } else { room.saturating_sub(fetched.rows.len().max(1)) };
+            after = fetched.last;
+        }
+        Ok(unseen.is_empty())
+    }
+}

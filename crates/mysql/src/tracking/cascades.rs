@@ -1,0 +1,67 @@
+//! Lists for consumers the unlogged foreign key actions that a table's changes can cause.
+
+use highwater_connector::{Cascade, CascadeColumn};
+
+use super::Tracker;
+use crate::name::TableName;
+use crate::schema::Definition;
+use crate::source::Context;
+
+/// Returns the ids and names of a key's columns, or nothing if one of them is hidden or unknown.
+fn delivered(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
+    let column = |name: &String| {
+        let column = table.visible().find(|own| own.name.to_lowercase() == name.to_lowercase())?;
+        let id = column.id.clone().filter(|id| !table.restricted.contains(id))?;
+        Some(CascadeColumn { id, name: column.name.clone() })
+    };
+    names.iter().map(column).collect::<Option<_>>().unwrap_or_default()
+}
+
+fn stored<'a>(cx: &'a Context, name: &TableName) -> Option<&'a Definition> {
+    cx.state.tables().get(name)?.definition()
+}
+
+/// Returns true if a table's snapshot should wait for the first snapshot of a table that it refers
+/// to. Until then, consumers lack the parent rows from which they would repeat an action.
+pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
+    let mut keys = stored(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
+    !cx.shared().is_per_table
+        && keys.any(|key| {
+            key.parent != *name && cx.jobs.job(&key.parent).is_some_and(|job| job.is_first)
+        })
+}
+
+impl Tracker {
+    /// Returns the foreign keys of captured tables that a change of the table `name` can reach,
+    /// directly or through each other.
+    pub(super) fn cascades(&self, cx: &Context, name: &TableName) -> Vec<Cascade> {
+        let (mut cascades, mut parents, mut next) = (Vec::new(), vec![name], 0);
+        while let Some(parent_name) = parents.get(next).copied() {
+            next += 1;
+            let Some(parent) = stored(cx, parent_name) else { continue };
+            for child_name in &self.cascading {
+                let Some(child) = stored(cx, child_name) else { continue };
+                for key in child.foreign_keys.iter().filter(|key| key.parent == *parent_name) {
+                    let parent_columns = delivered(parent, &key.parent_columns);
+                    let mut columns = delivered(child, &key.columns);
+                    if columns.len() != parent_columns.len() {
+                        columns.clear();
+                    }
+                    cascades.push(Cascade {
+                        parent_id: parent.id.clone().unwrap_or_default(),
+                        table: child_name.to_string(),
+                        table_id: child.id.clone().unwrap_or_default(),
+                        columns,
+                        parent_columns,
+                        on_delete: key.on_delete,
+                        on_update: key.on_update,
+                    });
+                    if !parents.contains(&child_name) {
+                        parents.push(child_name);
+                    }
+                }
+            }
+        }
+        cascades
+    }
+}
