@@ -29,6 +29,13 @@ fetch_release() {
     find_release "$1"
 }
 
+# Downloads that version of the package, or else the current one. The system's package lists stay as they are.
+download_server() {
+    apt-get download -q "mariadb-server=$1" && return 0
+    local lists=(-q -o "Dir::State::lists=$PWD/lists" -o "Dir::Cache=$PWD/cache")
+    mkdir -p lists/partial cache && apt-get "${lists[@]}" update && apt-get "${lists[@]}" download mariadb-server
+}
+
 mariadb_plugins() {
     local version unpacked folder
     for folder in /usr/lib/mysql/plugin /usr/lib64/mariadb/plugin; do
@@ -39,7 +46,7 @@ mariadb_plugins() {
     (umask 022 && mkdir -p "$releases") && [ -O "$releases" ] || return 1
     if [ ! -d "$unpacked" ]; then
         folder=$(mktemp -d "$releases/download.XXXXXX")
-        (cd "$folder" && apt-get download -q "mariadb-server=$version" && dpkg-deb -x ./*.deb files &&
+        (cd "$folder" && download_server "$version" && dpkg-deb -x ./*.deb files &&
             mv -T files/usr/lib/mysql/plugin "$unpacked") >&2 || true
         rm -rf "$folder"
     fi

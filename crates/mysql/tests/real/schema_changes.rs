@@ -37,7 +37,8 @@ async fn statements_that_the_task_missed_are_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_between_two_reorderings_are_never_guessed() {
-    let statements = "ALTER TABLE t MODIFY a TEXT AFTER id; INSERT INTO t (id, z, a) VALUES (1, 2, 3); ALTER TABLE t MODIFY a INT AFTER z";
+    // The connector does not derive this type from its declaration.
+    let statements = "ALTER TABLE t MODIFY a LONG VARCHAR AFTER id; INSERT INTO t (id, z, a) VALUES (1, 2, 3); ALTER TABLE t MODIFY a INT AFTER z";
     for (has_names, expected) in [
         (true, ["c t {id:1,a:3,z:2}", "r t {id:1,z:2,a:3}"]),
         (false, ["gap t", "r t {id:1,z:2,a:3}"]),

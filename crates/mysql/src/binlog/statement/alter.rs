@@ -418,6 +418,10 @@ impl<'a> Parser<'a> {
                     self.token_of_element();
                     spec.inputs = names_in(&text[..text.len() - self.lexer.rest.len()]);
                     spec.is_generated = true;
+                    // The period columns of system versioning are never NULL.
+                    if self.is_next("START END") {
+                        spec.is_nullable = Some(false);
+                    }
                     spec.is_row_end = self.eat("END");
                 }
                 "auto_increment" => spec.is_auto_increment = true,
