@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Version 3 of Apicurio's converters, which Debezium 3.6 ships. `fetch.sh apicurio3` resolves them. -->
+<!-- Version 3 of Apicurio's converters. `fetch.sh apicurio3` resolves them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
@@ -9,11 +9,17 @@
   <version>1</version>
   <packaging>pom</packaging>
 
-  <!-- Apicurio's parent project names this repository, but everything is on Maven Central. -->
+  <!-- Apicurio's parent project names these repositories. Only Maven Central is used. -->
   <repositories>
     <repository>
       <id>jgit-repository</id>
       <url>https://repo.eclipse.org/content/groups/releases/</url>
+      <releases><enabled>false</enabled></releases>
+      <snapshots><enabled>false</enabled></snapshots>
+    </repository>
+    <repository>
+      <id>confluent</id>
+      <url>https://packages.confluent.io/maven/</url>
       <releases><enabled>false</enabled></releases>
       <snapshots><enabled>false</enabled></snapshots>
     </repository>
@@ -23,7 +29,7 @@
     <dependency>
       <groupId>io.apicurio</groupId>
       <artifactId>apicurio-registry-utils-converter</artifactId>
-      <version>3.2.5</version>
+      <version>3.2.4</version>
       <!-- These come from Debezium's class path. -->
       <exclusions>
         <exclusion>
