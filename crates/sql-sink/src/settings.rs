@@ -68,7 +68,7 @@ impl SchemaCopy {
             let mut url = DatabaseUrl::parse(text)?;
             let password = config.given("schema.source.password");
             url.parameters.extend(password.map(|text| ("password".to_owned(), text.to_owned())));
-            Address::of(&url, &|_| None)
+            Address::of(&ConnectionSettings::for_server(&url)?)
         };
         let invalid =
             |why: String| Problem::new("schema.source.url", format!("cannot be used: {why}"));

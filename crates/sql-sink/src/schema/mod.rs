@@ -29,6 +29,7 @@ mod wanted;
 
 use std::time::Duration;
 
+use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ReadOnlySession};
 
 pub use self::copier::{Copier, Preview, Selection, SourceTable, Stage};
@@ -51,8 +52,8 @@ async fn read_only(address: &Address, role: &'static str) -> Result<ReadOnlySess
 /// Returns the target's catalog without tables, with the default schema that the sink uses.
 async fn target_catalog(settings: &Settings, reader: &mut Reader<'_>) -> Result<Catalog> {
     let mut catalog = reader.empty_catalog().await?;
-    if let Some(first) = settings.schema.as_deref().and_then(|path| path.split(',').next()) {
-        first.trim().trim_matches('"').clone_into(&mut catalog.default_schema);
+    if let Some(first) = settings.schema.iter().flat_map(SchemaChoice::names).next() {
+        catalog.default_schema = first;
     }
     Ok(catalog)
 }
