@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 
 use crate::avro::AvroSchema;
 use crate::cache::Cache;
-use crate::converter::Role;
 use crate::error::DataError;
 use crate::registry::{Login, Registry, RequestPolicy, Server};
+use crate::role::Role;
 use crate::schema::Schema;
 use crate::value::{SchemaAndValue, Value};
 

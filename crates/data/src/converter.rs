@@ -12,19 +12,9 @@ use crate::avro_converter::{self, AVRO_CONVERTER, AvroConverter};
 use crate::cloud_events::{self, CLOUD_EVENTS_CONVERTER, CloudEventsConverter};
 use crate::error::DataError;
 use crate::plain::{self, PLAIN_CONVERTERS, PlainConverter, SIMPLE_HEADER_CONVERTER};
+use crate::role::Role;
 use crate::schema::Schema;
 use crate::value::{Header, SchemaAndValue, Value};
-
-/// The part of a record that a converter handles.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
-    /// The record's key (`key.converter`).
-    Key,
-    /// The record's value (`value.converter`).
-    Value,
-    /// The record's headers (`header.converter`).
-    Header,
-}
 
 /// A converter between values and bytes for one part of a record: its key, its value or a header.
 #[derive(Debug)]

@@ -44,6 +44,10 @@ NOT_CODES = {
     "DBMS_REDEFINITION",
     # Kafka's own error codes.
     "DELEGATION_TOKEN_AUTH_DISABLED", "SECURITY_DISABLED", "UNSUPPORTED_VERSION",
+    # Words of Apicurio.
+    "FIND_OR_CREATE_VERSION", "RETURN_OR_UPDATE",
+    # A word of Confluent's JDBC sink.
+    "DB_TIMEZONE",
     # A word of SQL Server.
     "READ_ONLY",
     # Words of Debezium, and an argument's name.

@@ -4,7 +4,7 @@ mod copies;
 mod follow;
 #[cfg(test)]
 mod follow_tests;
-pub mod types;
+pub mod type_rules;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use crate::filter::{NameFilter, Patterns};
 use crate::schema::ColumnSchema;
 pub use crate::schema::{Hash, Mask};
 pub use follow::{ColumnName, Followed, SourceTable};
-use types::TypeRules;
+use type_rules::TypeRules;
 
 const KEY_COLUMNS: &str = "message.key.columns";
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::converter::Role;
 use crate::error::DataError;
 use crate::registry::apicurio::{IdKind, SchemaId};
+use crate::role::Role;
 
 /// The byte that precedes an id at the start of the data.
 const MAGIC: u8 = 0;

@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 
 use crate::avro::AvroSchema;
 use crate::cache::Cache;
-use crate::converter::Role;
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::logical;
 use crate::registry::apicurio::{Apicurio, Artifact, SchemaId};
+use crate::role::Role;
 use crate::schema::{Schema, Type};
 use crate::value::{SchemaAndValue, Value};
 

@@ -8,10 +8,10 @@ use highwater_net::Backoff;
 
 use super::Language;
 use super::framing::Framing;
-use crate::converter::Role;
 use crate::json::{DecimalFormat, JsonOptions};
 use crate::registry::apicurio::{Apicurio, Artifact, DEFAULT_GROUP, IdKind, Version};
 use crate::registry::{Login, Registry, RequestPolicy, Server};
+use crate::role::Role;
 use crate::schema::Schema;
 
 /// The option that holds the registry's address.

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 
 use crate::avro_converter::{self, AvroConverter};
 use crate::cache::Cache;
-use crate::converter::Role;
 use crate::error::DataError;
 use crate::json::JsonConverter;
 use crate::plain;
+use crate::role::Role;
 use crate::schema::{Fields, Schema, Type};
 use crate::value::{Header, Struct, Value};
 

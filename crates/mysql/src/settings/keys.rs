@@ -1,6 +1,6 @@
 //! The configuration keys, with their defaults and documentation.
 
-use highwater_cdc::columns::types::{BINLOG_CONVERTERS, converter_keys};
+use highwater_cdc::columns::type_rules::{BINLOG_CONVERTERS, converter_keys};
 use highwater_cdc::debezium::driver::Alias;
 use highwater_cdc::debezium::keys::{Ignored, Restricted};
 use highwater_cdc::source;

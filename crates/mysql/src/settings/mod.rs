@@ -5,7 +5,7 @@ mod filter;
 mod keys;
 pub(crate) mod url;
 
-use highwater_cdc::columns::types::{BINLOG_CONVERTERS, converter_problems};
+use highwater_cdc::columns::type_rules::{BINLOG_CONVERTERS, converter_problems};
 use highwater_cdc::debezium::{self, Options};
 use highwater_cdc::encode::TimeMode;
 use highwater_cdc::source::{Name as _, SourceSettings};

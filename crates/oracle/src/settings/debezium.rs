@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::columns::types::{ORACLE_CONVERTERS, converter_keys, converter_problems};
+use highwater_cdc::columns::type_rules::{ORACLE_CONVERTERS, converter_keys, converter_problems};
 use highwater_cdc::debezium::keys as common;
 use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::encode::{JSON_CONVERTER, ValueModes};

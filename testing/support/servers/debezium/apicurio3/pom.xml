@@ -29,7 +29,7 @@
     <dependency>
       <groupId>io.apicurio</groupId>
       <artifactId>apicurio-registry-utils-converter</artifactId>
-      <version>3.2.4</version>
+      <version>3.1.7</version>
       <!-- These come from Debezium's class path. -->
       <exclusions>
         <exclusion>
