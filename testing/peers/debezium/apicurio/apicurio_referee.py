@@ -1,4 +1,4 @@
-"""Checks Highwater's Apicurio converters with Apicurio's own, in versions 2 and 3, on a mock registry.
+"""Checks Highwater's Apicurio converters with Apicurio's own, of release 2.6, on a mock registry.
 
 For each case, Apicurio's converter must read from Highwater's records the values that JsonConverter writes. It then
 writes those records itself, and so registers its own spelling of the schemas. After a restart, Highwater must write
@@ -38,8 +38,6 @@ from testing.support.waiting import wait_until
 
 TIMEOUT = 180
 PACKAGE = "io.apicurio.registry.utils.converter."
-# The folder of the Maven project for each version of Apicurio's client.
-PROJECTS = {2: "avro", 3: "apicurio3"}
 SETUP = """
     CREATE DATABASE shop;
     CREATE TABLE shop.t (id INT, name VARCHAR(9), amount DECIMAL(6,2), day DATE, moment DATETIME(6), data BLOB,
@@ -52,26 +50,23 @@ SETUP = """
 
 @dataclass(frozen=True)
 class Case:
-    """One converter. `client` and `api` are the versions of Apicurio's Java client and of the registry's API."""
+    """One converter. With `api` 3, Highwater gets no options, and Apicurio's imitate the defaults of its client 3."""
 
     name: str
     converter: str
-    client: int
-    api: int
     options: Mapping[str, str] = field(default_factory=dict)
+    api: int = 2
 
 
 IN_DATA = {"apicurio.registry.headers.enabled": "false"}
 CONFLUENT = IN_DATA | {"apicurio.registry.as-confluent": "true", "apicurio.registry.use-id": "contentId"}
 CASES = [
-    Case("avro2", "AvroConverter", 2, 2),
-    Case("avro2_in_data", "AvroConverter", 2, 2, IN_DATA),
-    Case("avro2_confluent", "AvroConverter", 2, 2, CONFLUENT),
-    Case("json2", "ExtJsonConverter", 2, 2),
-    Case("avro3", "AvroConverter", 3, 3),
-    Case("avro3_headers", "AvroConverter", 3, 3, {"apicurio.registry.headers.enabled": "true"}),
-    Case("avro3_on_2", "AvroConverter", 3, 2, {"apicurio.client.version": "3"}),
-    Case("json3", "ExtJsonConverter", 3, 3),
+    Case("avro", "AvroConverter"),
+    Case("avro_in_data", "AvroConverter", IN_DATA),
+    Case("avro_confluent", "AvroConverter", CONFLUENT),
+    Case("avro_references", "AvroConverter", {"apicurio.registry.dereference-schema": "false"}),
+    Case("avro_api3", "AvroConverter", CONFLUENT, api=3),
+    Case("json", "ExtJsonConverter"),
 ]
 
 
@@ -86,10 +81,11 @@ class Referee:
             stack.callback(part.stop)
         self.database.run(SETUP)
 
-    def options(self, case: Case) -> dict[str, str]:
-        """Returns the options of a case's converter."""
-        url = f"{self.registry.url}/apis/registry/v{case.api}"
-        return {"apicurio.registry.url": url, "apicurio.registry.auto-register": "true", **case.options}
+    def options(self, case: Case, api: int = 2) -> dict[str, str]:
+        """Returns the options of a case's converter for a version of the registry's API."""
+        url = f"{self.registry.url}/apis/registry/v{api}"
+        own = case.options if api == 2 else {}
+        return {"apicurio.registry.url": url, "apicurio.registry.auto-register": "true", **own}
 
     def create(self, name: str, converters: Mapping[str, str]) -> None:
         """Creates a connector whose topic prefix is its name."""
@@ -108,7 +104,7 @@ class Referee:
 
         return list(wait_until(f"{name} has {count} records", arrived, TIMEOUT))
 
-    def convert(self, client: int, cases: Sequence[Case]) -> dict[str, list[Any]]:
+    def convert(self, cases: Sequence[Case]) -> dict[str, list[Any]]:
         """Returns the results of Convert.java for the key and the value of both rows of each case."""
         inputs = [
             {"class": PACKAGE + case.converter, "options": self.options(case), "topic": record.topic}
@@ -117,7 +113,7 @@ class Referee:
             for record in self.records(case.name, 2)[:2]
             for is_key, data in ((True, record.key), (False, record.value))
         ]
-        files = [subprocess.check_output([DEBEZIUM_SCRIPT, part], text=True) for part in (PROJECTS[client], "mysql")]
+        files = [subprocess.check_output([DEBEZIUM_SCRIPT, part], text=True) for part in ("mysql", "avro")]
         classpath = ":".join(Path(file.strip()).read_text() for file in files)
         command = [*JAVA, "-cp", classpath, str(Path(__file__).with_name("Convert.java"))]
         text = "".join(f"{json.dumps(line)}\n" for line in inputs)
@@ -133,12 +129,11 @@ class Referee:
         """Runs the cases."""
         self.create("plain", SCHEMALESS)
         for case in cases:
-            options = {"": PACKAGE + case.converter} | {f".{key}": text for key, text in self.options(case).items()}
+            options = {f".{key}": text for key, text in self.options(case, case.api).items()}
+            options[""] = PACKAGE + case.converter
             sides = ("key", "value")
             self.create(case.name, {f"{side}.converter{key}": text for side in sides for key, text in options.items()})
-        results: dict[str, list[Any]] = {}
-        for client in sorted({case.client for case in cases}):
-            results |= self.convert(client, [case for case in cases if case.client == client])
+        results = self.convert(cases)
         plain = [json.loads(data or b"") for record in self.records("plain", 2) for data in (record.key, record.value)]
         for case in cases:
             read = [result.get("value", result) for result in results[case.name]]
