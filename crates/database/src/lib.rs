@@ -12,6 +12,7 @@
 //! ```
 
 mod address;
+pub mod conversion;
 mod engine;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;

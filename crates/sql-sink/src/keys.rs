@@ -140,6 +140,12 @@ fn own() -> Vec<ConfigKey> {
         /// false: the target does not check foreign keys for the sink's writes. In PostgreSQL this also
         /// disables triggers, and requires the right to set session_replication_role.
         "foreign.key.checks": Boolean, Some("true"), Low;
+        /// true: a record that violates a foreign key is written again without checks, as if foreign.key.checks
+        /// were false, provided that the user has the right.
+        "foreign.key.suspend.enabled": Boolean, Some("false"), Low;
+        /// true: a row that violates a unique index waits until the end of its source transaction, or until the changes
+        /// have caught up with a snapshot. It needs write.mode=mirror, insert.mode=upsert and one partition per task.
+        "unique.checks.deferred": Boolean, Some("false"), Low;
         /// true: the target's foreign key actions and triggers may change other tables when a snapshot, a truncate
         /// or a key change removes rows. false: the sink suspends them, or stops if it cannot.
         "cleanup.cascade.enabled": Boolean, Some("false"), Low;
@@ -147,6 +153,21 @@ fn own() -> Vec<ConfigKey> {
         "source.check.enabled": Boolean, Some("true"), Low;
         /// true: fractional seconds that a column cannot hold are cut off, except in a key. false: such a value does not fit.
         "time.truncate.enabled": Boolean, Some("false"), Low;
+        /// The value that PostgreSQL stores for a date that does not exist, such as 0000-00-00. epoch: 1970-01-01.
+        /// null_or_epoch: NULL, or 1970-01-01 in a NOT NULL column. error: such a value does not fit.
+        "convert.zero.dates": Choice(&["error", "null", "epoch", "null_or_epoch"]), Some("error"), Low;
+        /// The treatment of NUL characters in text and jsonb for PostgreSQL. replace: each becomes U+FFFD.
+        "convert.nul.characters": Choice(&["error", "remove", "replace"]), Some("error"), Low;
+        /// The value that MySQL stores for NaN and for infinite numbers and dates. clamp: the column's largest or
+        /// smallest value, and NULL for NaN.
+        "convert.infinities": Choice(&["error", "null", "clamp"]), Some("error"), Low;
+        /// round: a number is rounded to the scale of its decimal column, and in MySQL's JSON to a double.
+        /// round_or_null: in addition, a number that is too large for its column becomes NULL.
+        "convert.long.decimals": Choice(&["error", "round", "round_or_null"]), Some("error"), Low;
+        /// true: MySQL's tinyint(1) is created as boolean in PostgreSQL, and every number except 0 is true.
+        "convert.tinyint.as.boolean": Boolean, Some("false"), Low;
+        /// trim: a char(n) value loses its trailing spaces in a column of another type. keep: they are stored.
+        "convert.char.padding": Choice(&["keep", "trim"]), Some("keep"), Low;
         /// The text that the source writes in place of an unchanged or unavailable value.
         "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
         /// The most records that are written at once. A batch also ends at 4 MiB of records.

@@ -1,6 +1,7 @@
 //! Parses and validates the SQL sink's configuration.
 
 use highwater_connector::{Config, Problem};
+use highwater_database::conversion::Rules;
 use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
 
@@ -103,6 +104,11 @@ pub(crate) struct Settings {
     included: Vec<String>,
     excluded: Vec<String>,
     pub(crate) checks_foreign_keys: bool,
+    /// Whether a record that violates a foreign key is written again without checks.
+    pub(crate) suspends_foreign_keys: bool,
+    /// Whether a row that violates a unique index may wait for other changes.
+    pub(crate) defers_unique_checks: bool,
+    pub(crate) rules: Rules,
     pub(crate) cleanup_cascades: bool,
     pub(crate) checks_source: bool,
     pub(crate) truncates_times: bool,
@@ -161,6 +167,10 @@ impl Settings {
             included: list("field.include.list"),
             excluded: list("field.exclude.list"),
             checks_foreign_keys: config.flag("foreign.key.checks"),
+            suspends_foreign_keys: config.flag("foreign.key.checks")
+                && config.flag("foreign.key.suspend.enabled"),
+            defers_unique_checks: config.flag("unique.checks.deferred"),
+            rules: Rules::read(|key| config.given(key)),
             cleanup_cascades: config.flag("cleanup.cascade.enabled"),
             checks_source: config.flag("source.check.enabled"),
             truncates_times: config.flag("time.truncate.enabled"),
@@ -171,6 +181,8 @@ impl Settings {
         settings.sweeps &= settings.deletes
             && settings.insert_mode != InsertMode::Insert
             && settings.write_mode != WriteMode::History;
+        settings.defers_unique_checks &=
+            settings.write_mode == WriteMode::Mirror && settings.insert_mode == InsertMode::Upsert;
         settings.contradiction().map_or(Ok(settings), Err)
     }
 

@@ -37,7 +37,11 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
             Value::String(_) => T::Text(None),
         });
     };
-    let postgres = |kind, name: String| ColumnType { kind, native: Some((Engine::Postgres, name)) };
+    let postgres = |kind, name: String| ColumnType {
+        kind,
+        native: Some((Engine::Postgres, name)),
+        is_padded: false,
+    };
     let size = || parameter(schema, "connect.decimal.precision").zip(parameter(schema, "scale"));
     ColumnType::from(match (logical(Some(schema)), schema.kind()) {
         ("Decimal", _) => T::Decimal(size().map(|(all, scale)| (all.max(scale), scale))),

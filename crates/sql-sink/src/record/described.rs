@@ -143,7 +143,14 @@ impl Described<'_> {
         let (source, provenance) = (source.clone(), provenance.clone());
         let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
         for column in &description.columns {
-            let column_type = column_type(origin, &column.source_type, &column.json_type);
+            let is_boolean = settings.rules.tinyint_as_boolean
+                && (origin, settings.engine()) == (Some(Origin::MySql), Engine::Postgres)
+                && column.source_type.starts_with("tinyint(1)")
+                && !column.key;
+            let column_type = match is_boolean {
+                true => SqlType::Boolean.into(),
+                false => column_type(origin, &column.source_type, &column.json_type),
+            };
             fields.columns.push((column.name.clone(), column_type));
             fields.ids.extend(column.id.clone().map(|id| (column.name.clone(), id)));
             if column.key || settings.key_mode == KeyMode::RecordValue {

@@ -72,24 +72,32 @@ impl Step<'_> {
         lacking.map(|at| self.binding.quoted(at)).filter(|name| !name.is_empty()).collect()
     }
 
-    /// Returns the columns that an update sets. Key columns are left out unless the key changes,
-    /// because an identity column rejects even its own value.
-    pub(super) fn assigned(&self) -> Vec<usize> {
+    /// Returns the columns that an insert sets. The target computes a generated key column itself.
+    pub(super) fn inserted(&self) -> Vec<usize> {
+        let is_stored = |at: &usize| self.binding.column(*at).is_none_or(|it| !it.is_generated);
+        self.columns.iter().copied().filter(is_stored).collect()
+    }
+
+    /// Returns the columns that an update may change. Key columns change only if the row moves.
+    pub(super) fn changed(&self) -> Vec<usize> {
         let moves = matches!(self.verb, Verb::Update { moves: true, .. });
-        let is_assigned = |at: &usize| moves || !self.binding.shape.key.contains(at);
-        self.columns.iter().copied().filter(is_assigned).collect()
+        let may_change = |at: &usize| moves || !self.binding.shape.key.contains(at);
+        self.inserted().into_iter().filter(may_change).collect()
+    }
+
+    /// Returns the columns that an update sets. An identity column rejects even its own value.
+    pub(super) fn assigned(&self) -> Vec<usize> {
+        self.changed().into_iter().filter(|at| !self.binding.is_identity(*at)).collect()
     }
 
     /// Returns true if the step's new rows lack a value for at least one column that the sink
     /// writes.
     pub(super) fn is_partial(&self) -> bool {
-        let written =
-            (0..self.binding.shape.columns.len()).filter_map(|at| self.binding.column(at));
-        written.count() > self.columns.len()
+        self.binding.written().count() > self.columns.len()
     }
 }
 
-fn present(row: &Row) -> impl Iterator<Item = usize> {
+pub(super) fn present(row: &Row) -> impl Iterator<Item = usize> {
     row.iter().enumerate().filter(|(_, cell)| **cell != Cell::Missing).map(|(at, _)| at)
 }
 

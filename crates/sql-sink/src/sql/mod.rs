@@ -6,14 +6,20 @@
 
 mod batch;
 mod cascade;
+mod keyless;
 mod mysql;
+mod mysql_json;
+mod mysql_keyless;
 mod postgres;
 mod snapshot;
 mod table;
 mod value_list;
+pub(crate) mod whole_row;
 
 pub(crate) use batch::{Step, Verb, steps};
 pub(crate) use cascade::{ChildRows, KeyValues};
+pub(crate) use keyless::net_steps;
+pub(crate) use mysql_keyless::BulkDelete;
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,
@@ -37,9 +43,9 @@ pub(crate) enum Count {
     Incomplete,
     /// The count is the number of matched rows in a table without a key. Zero means that the row to
     /// update or delete was not found.
-    Found,
+    Found(u64),
     /// The count is the number of rows that were deleted because a key change moves another row to
-    /// their key.
+    /// their key, or that were replaced because an identity column changed.
     Displaced,
 }
 

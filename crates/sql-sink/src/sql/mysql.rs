@@ -1,13 +1,14 @@
 //! Builds the MySQL statements for a group of row changes, with values as literals. One insert or
 //! delete statement covers many rows.
 
+use super::mysql_keyless::change_one;
 use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
 use crate::record::Row;
 use crate::types::{Engine, SqlType, is_number};
 
 /// Statement size in bytes at which the remaining rows go into a new statement. It is far below
 /// `max_allowed_packet`.
-const STATEMENT_BYTES: usize = 256 << 10;
+pub(super) const STATEMENT_BYTES: usize = 256 << 10;
 
 fn value(step: &Step<'_>, row: &Row, at: usize) -> String {
     let value = row[at].text().zip(step.binding.column(at));
@@ -24,6 +25,7 @@ pub(super) fn typed_literal(column: &Column, text: &str) -> String {
             format!("x'{hex}'")
         }
         (SqlType::Bits(_), _) if is_all(text, u8::is_ascii_digit) => format!("b'{text}'"),
+        (SqlType::Json, _) => super::mysql_json::expression(text),
         _ => literal(text),
     }
 }
@@ -34,7 +36,7 @@ fn has_key(step: &Step<'_>, alias: &str, row: &Row) -> String {
     format!("({})", join(&step.binding.shape.key, " AND ", equal))
 }
 
-fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
+pub(super) fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).map(|column| column.kind) {
         Some(SqlType::Json) => format!("CAST({} AS JSON)", value(step, row, at)),
         _ => value(step, row, at),
@@ -42,14 +44,14 @@ fn compared(step: &Step<'_>, row: &Row, at: usize) -> String {
 }
 
 fn names(step: &Step<'_>) -> String {
-    join(&step.columns, ", ", |at| step.binding.quoted(*at).to_owned())
+    join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned())
 }
 
-fn values(step: &Step<'_>, row: &Row) -> String {
-    join(&step.columns, ",", |at| value(step, row, *at))
+fn values(step: &Step<'_>, row: &Row, columns: &[usize]) -> String {
+    join(columns, ",", |at| value(step, row, *at))
 }
 
-fn assignments(step: &Step<'_>, row: &Row) -> String {
+pub(super) fn assignments(step: &Step<'_>, row: &Row) -> String {
     join(step.assigned(), ", ", |at| {
         format!("{} = {}", step.binding.quoted(at), value(step, row, at))
     })
@@ -77,7 +79,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     let table = &step.binding.name;
     let insert = |tail: &str| {
         let head = format!("INSERT INTO {table} ({}) VALUES ", names(step));
-        listing(step, [&head, ",", tail], |row| format!("({})", values(step, row)))
+        let columns = step.inserted();
+        listing(step, [&head, ",", tail], |row| format!("({})", values(step, row, &columns)))
     };
     let by_key =
         |head: &str, alias| listing(step, [head, " OR ", ""], |row| has_key(step, alias, row));
@@ -133,7 +136,10 @@ fn on_duplicate(step: &Step<'_>) -> String {
     let is_same = join(key, " AND ", |at| {
         format!("CAST({0} AS BINARY) = CAST(VALUES({0}) AS BINARY)", quoted(*at))
     });
-    let first = key.first().map_or("", |at| quoted(*at));
+    // A generated column cannot be assigned.
+    let inserted = step.inserted();
+    let first = key.iter().find(|at| inserted.contains(at)).or(inserted.first());
+    let first = first.map_or("", |at| quoted(*at));
     let guard =
         format!("{first} = IF({is_same}, {first}, (SELECT {first} UNION ALL SELECT {first}))");
     let set = join(step.assigned(), "", |at| format!(", {0} = VALUES({0})", quoted(at)));
@@ -166,48 +172,10 @@ fn update<'a>(
         let sql = format!(
             "INSERT INTO {table} ({}) SELECT {} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {is_new})",
             names(step),
-            values(step, new),
+            values(step, new, &step.inserted()),
         );
         let count = if step.is_partial() { Count::Incomplete } else { Count::Ignored };
         statements.push(Statement { count, ..sql.into() });
     }
     statements
-}
-
-fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> Statement<'a> {
-    let equal = |at: usize| {
-        let (name, value) = (step.binding.quoted(at), compared(step, old, at));
-        match step.binding.column(at).filter(|column| matches!(column.kind, SqlType::Text(_))) {
-            // A char column drops trailing spaces.
-            Some(column) if column.declared.starts_with("char") => {
-                format!(
-                    "CAST(CONVERT({name} USING utf8mb4) AS BINARY) <=> CAST(RTRIM({value}) AS BINARY)"
-                )
-            }
-            Some(_) => {
-                format!("CAST(CONVERT({name} USING utf8mb4) AS BINARY) <=> CAST({value} AS BINARY)")
-            }
-            None => format!("{name} <=> {value}"),
-        }
-    };
-    let (table, mut condition) = (&step.binding.name, join(step.matched(), " AND ", equal));
-    let others = join(step.unmatched(), ", ", |name| format!("IFNULL(SHA2({name}, 256), '-')"));
-    if !others.is_empty() {
-        // MySQL reads the changed table in a subquery only through a derived table.
-        let variants =
-            format!("SELECT COUNT(DISTINCT {others}) AS n FROM {table} WHERE {condition}");
-        condition = format!("{condition} AND (SELECT n FROM ({variants}) variants) = 1");
-    }
-    match step.verb {
-        // An update that changes nothing counts no row.
-        Verb::UpdateOne => Statement {
-            count: if old == new { Count::Ignored } else { Count::Found },
-            ..format!("UPDATE {table} SET {} WHERE {condition} LIMIT 1", assignments(step, new))
-                .into()
-        },
-        _ => Statement {
-            count: Count::Found,
-            ..format!("DELETE FROM {table} WHERE {condition} LIMIT 1").into()
-        },
-    }
 }

@@ -1,9 +1,9 @@
 //! Builds the PostgreSQL statements for a group of row changes. Each column's values are sent as
 //! one text array, so a statement is prepared once for any number of rows.
 
-use super::{Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
+use super::{Binding, Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join};
 use crate::record::Row;
-use crate::types::Engine;
+use crate::types::{Engine, SqlType};
 
 /// The array parameters of a statement, which it reads as a table named `s`. In that table, `n3` is
 /// column 3 of the new row, and `o3` is column 3 of the old row.
@@ -52,8 +52,8 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
     let sql = format!(
         "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {}{tail}",
         step.binding.name,
-        join(&step.columns, ", ", |at| step.binding.quoted(*at).to_owned()),
-        join(&step.columns, ", ", |at| value(step, 'n', *at)),
+        join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned()),
+        join(step.inserted(), ", ", |at| value(step, 'n', at)),
         source.relation(),
     );
     source.statement(sql, count)
@@ -70,7 +70,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             let then =
                 if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {set}") };
             let key = join(key, ", ", |at| step.binding.quoted(*at).to_owned());
-            vec![insert(step, &format!(" ON CONFLICT ({key}) DO {then}"), Count::Ignored)]
+            let upsert = insert(step, &format!(" ON CONFLICT ({key}) DO {then}"), Count::Ignored);
+            renumbering(step, false).into_iter().chain([upsert]).collect()
         }
         Verb::Update { moves, inserts } => update(step, moves, inserts),
         Verb::Delete => {
@@ -82,7 +83,7 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
                 .collect();
         }
         Verb::UpdateOne | Verb::DeleteOne => {
-            return [change_one(step)].into_iter().chain(listing(step)).collect();
+            return [change_without_key(step)].into_iter().chain(listing(step)).collect();
         }
     };
     statements.extend(listing(step));
@@ -137,6 +138,7 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
         statements.push(source.statement(sql, Count::Displaced));
         condition = format!("{condition} OR {is_old}");
     }
+    statements.extend(renumbering(step, moves));
     let set = assignments(step, |at| value(step, 'n', at));
     if !set.is_empty() {
         let source = Source { step, old: if moves { key } else { &[] }, new: &step.columns };
@@ -156,37 +158,118 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
     statements
 }
 
-/// Returns the statement that updates or deletes one row of a table without a key. Values are
-/// compared as text, because types such as `json` and `point` have no equality operator.
-fn change_one<'a>(step: &Step<'a>) -> Statement<'a> {
+/// Returns the statement that gives new values to the identity columns of rows with a key, or
+/// `None` if the step cannot change such a column.
+fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
+    let identities = step.changed().into_iter().filter(|at| step.binding.is_identity(*at));
+    let differs = |at| format!("t.{} <> {}", step.binding.quoted(at), value(step, 'n', at));
+    let differs = Some(join(identities, " OR ", differs)).filter(|sql| !sql.is_empty())?;
+    let (old, side) = if moves { (&step.binding.shape.key[..], 'o') } else { (&[][..], 'n') };
+    let source = Source { step, old, new: &step.columns };
+    let found = format!("{} WHERE {} AND ({differs})", source.relation(), has_key(step, 't', side));
+    Some(source.statement(replacement(step, &found), Count::Displaced))
+}
+
+/// Returns a statement that deletes rows and inserts their new versions, because no update can set
+/// a column that is GENERATED ALWAYS AS IDENTITY. `found` joins `s` with the rows.
+fn replacement(step: &Step<'_>, found: &str) -> String {
+    let Binding { name, rows, table, .. } = step.binding;
+    let stored = || table.columns.iter().filter(|column| !column.is_generated);
+    let quoted = |column: &Column| Engine::Postgres.quoted(&column.name);
+    let values = join(stored(), ", ", |column| {
+        match step.columns.iter().find(|at| step.binding.column(**at) == Some(column)) {
+            Some(at) => value(step, 'n', *at),
+            None => format!("t.{}", quoted(column)),
+        }
+    });
+    format!(
+        "WITH replaced AS (DELETE FROM {rows} t USING {found} RETURNING {values}) \
+         INSERT INTO {name} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM replaced",
+        join(stored(), ", ", quoted)
+    )
+}
+
+/// Returns the statement that updates or deletes rows of a table without a key: one row for each
+/// old row. Values are compared as text, because types such as `json` and `point` have no equality
+/// operator. The columns that have one are also compared by value, so that an index can be used.
+fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     let (table, matched) = (&step.binding.rows, step.matched());
     let is_update = step.verb == Verb::UpdateOne;
     let source = Source { step, old: &matched, new: if is_update { &step.columns } else { &[] } };
-    let equal = |at: &usize| {
-        let declared = step.binding.column(*at).map_or("text", |column| &column.declared);
-        format!(
-            "m.{}::text COLLATE \"C\" IS NOT DISTINCT FROM s.o{at}::{declared}::text",
-            step.binding.quoted(*at)
-        )
+    let found = if step.rows.len() == 1 { one_row(&source) } else { many_rows(&source) };
+    let found = format!("({found}) s WHERE t.tableoid = s.part AND t.ctid = s.place");
+    let set = assignments(step, |at| value(step, 'n', at));
+    let renumbers = step.rows.iter().any(|(old, new)| step.binding.changes_identity(old, new));
+    let sql = match is_update {
+        true if renumbers || set.is_empty() => replacement(step, &found),
+        true => format!("UPDATE {table} t SET {set} FROM {found}"),
+        false => format!("DELETE FROM {table} t USING {found}"),
     };
-    let mut candidates = format!("{table} m WHERE {}", join(&matched, " AND ", equal));
+    source.statement(sql, Count::Found(step.rows.len() as u64))
+}
+
+/// Returns an old value as its column stores it.
+fn old_value(step: &Step<'_>, at: usize) -> String {
+    format!("s.o{at}::{}", step.binding.column(at).map_or("text", |column| &column.declared))
+}
+
+/// Returns true if a column has an equality operator, and every old row has a value in it.
+fn is_searchable(step: &Step<'_>, at: usize) -> bool {
+    let kind = step.binding.column(at).map(|column| column.kind);
+    !matches!(kind, None | Some(SqlType::Json | SqlType::Other | SqlType::Unknown))
+        && step.rows.iter().all(|(old, _)| old[at].text().is_some())
+}
+
+/// Returns a query for the address of a row that equals the step's only old row.
+fn one_row(source: &Source<'_, '_>) -> String {
+    let Source { step, old: matched, .. } = *source;
+    let equal = |at: &usize| {
+        let (name, value) = (step.binding.quoted(*at), old_value(step, *at));
+        let is_same = format!("m.{name}::text COLLATE \"C\" IS NOT DISTINCT FROM {value}::text");
+        match is_searchable(step, *at) {
+            true => format!("m.{name} = {value} AND {is_same}"),
+            false => is_same,
+        }
+    };
+    let mut candidates = format!("{} m WHERE {}", step.binding.rows, join(matched, " AND ", equal));
     let others = join(step.unmatched(), ", ", |name| format!("m.{name}"));
     if !others.is_empty() {
         candidates = format!(
             "{candidates} AND (SELECT count(DISTINCT ROW({others})::text) FROM {candidates}) = 1"
         );
     }
-    let found = format!(
-        "(SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {}, {candidates} LIMIT 1) s \
-         WHERE t.tableoid = s.part AND t.ctid = s.place",
-        source.relation(),
-    );
-    let sql = match is_update {
-        true => format!(
-            "UPDATE {table} t SET {} FROM {found}",
-            assignments(step, |at| value(step, 'n', at))
+    let rows = source.relation();
+    format!("SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {rows}, {candidates} LIMIT 1")
+}
+
+/// Returns a query for the address of a different row for each old row. It pairs the nth copy of an
+/// old row with the nth equal row of the table.
+fn many_rows(source: &Source<'_, '_>) -> String {
+    let Source { step, old: matched, .. } = *source;
+    let stored = |at: &usize| format!("m.{}", step.binding.quoted(*at));
+    let old = |at: &usize| old_value(step, *at);
+    let image = |values: String| format!("ROW({values})::text COLLATE \"C\"");
+    let searched: Vec<_> = matched.iter().copied().filter(|at| is_searchable(step, *at)).collect();
+    let candidates = match searched.is_empty() {
+        true => "TRUE".to_owned(),
+        false => format!(
+            "({}) IN (SELECT {} FROM wanted s)",
+            join(&searched, ", ", stored),
+            join(&searched, ", ", old)
         ),
-        false => format!("DELETE FROM {table} t USING {found}"),
     };
-    source.statement(sql, Count::Found)
+    // A full join and IS TRUE rule out nested loops, whatever the planner estimates.
+    format!(
+        "WITH wanted AS MATERIALIZED (SELECT *, row_number() OVER (PARTITION BY image) AS nth
+             FROM (SELECT s.*, {} AS image FROM {}) s),
+         equal AS (SELECT *, row_number() OVER (PARTITION BY image) AS nth
+             FROM (SELECT m.tableoid AS part, m.ctid AS place, {} AS image FROM {} m WHERE {candidates} OFFSET 0) m
+             WHERE (image IN (SELECT image FROM wanted)) IS TRUE),
+         paired AS MATERIALIZED (SELECT part, place, s.* FROM wanted s FULL JOIN equal USING (image, nth))
+         SELECT * FROM paired WHERE nth IS NOT NULL",
+        image(join(matched, ", ", old)),
+        source.relation(),
+        image(join(matched, ", ", stored)),
+        step.binding.rows,
+    )
 }

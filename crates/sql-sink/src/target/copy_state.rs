@@ -126,6 +126,11 @@ impl CopyState {
         self
     }
 
+    /// Returns true if a snapshot of the table is running.
+    pub(crate) const fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
     const fn needs_row(&self) -> bool {
         self.is_written || self.defect.is_some() || self.snapshot.is_some()
     }

@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod cleanup;
+mod constraints;
 mod copy_state;
 mod foreign_keys;
 mod mappings;
@@ -14,6 +15,7 @@ use highwater_database::{Address, TextRows as Rows};
 
 pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 pub(crate) use self::cleanup::Cleanup;
+pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
 use self::mysql::MySql;
 use self::postgres::Postgres;

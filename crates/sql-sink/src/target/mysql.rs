@@ -266,9 +266,7 @@ fn classified(error: ClientError) -> ConnectorError {
     };
     let what = |message| format!("the target reported error {number}: {message}");
     match number {
-        1242 => bad_record(
-            "another row has the same value in a unique index, or a key that its collation treats as equal",
-        ),
+        1242 => bad_record(super::constraints::OTHER_ROW),
         1216 | 1217 | 1451 | 1452 => foreign_key_error(what(message)),
         _ if BAD_VALUE.contains(&number) => bad_record(what(row_data(message))),
         1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),

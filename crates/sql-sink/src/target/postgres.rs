@@ -65,7 +65,9 @@ impl Postgres {
             Self { session, prepared: HashMap::new(), prepared_since: Instant::now() };
         let mut setup = format!("{SESSION}; SET application_name = {}", literal(owner));
         if !settings.checks_foreign_keys {
-            setup += "; SET session_replication_role = replica";
+            // Before version 15, only a superuser may set it, but it can be the default of any user.
+            setup += "; SELECT set_config('session_replication_role', 'replica', false)
+                WHERE current_setting('session_replication_role') <> 'replica'";
         }
         session.query(&setup).await?;
         Ok(session)

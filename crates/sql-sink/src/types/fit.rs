@@ -25,7 +25,8 @@ pub(crate) fn fit(
     engine: Engine,
     truncates_times: bool,
 ) -> Result<(), Unfit> {
-    if source == T::Boolean && (target.is_numeric() || matches!(target, T::Bits(_))) {
+    let is_boolean = source == T::Boolean && matches!(text.as_str(), "true" | "false");
+    if is_boolean && (target.is_numeric() || matches!(target, T::Bits(_))) {
         *text = if text == "true" { "1" } else { "0" }.to_owned();
     }
     if let (T::Integer(_), T::Bits(length), Ok(number)) = (source, target, text.parse::<u64>()) {
@@ -188,7 +189,7 @@ fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
 
 /// Returns true if MySQL can store every number in a JSON document exactly, as a 64-bit integer or
 /// a double.
-fn keeps_numbers(document: &Value) -> bool {
+pub(super) fn keeps_numbers(document: &Value) -> bool {
     match document {
         Value::Number(number) => {
             number.is_i64() || number.is_u64() || survives::<f64>(number.as_str())

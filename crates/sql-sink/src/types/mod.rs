@@ -1,6 +1,7 @@
 //! Column types without a dialect: how each database's types map to them, how a target declares
 //! them, and whether a value fits. Uses no other folder.
 
+mod convert;
 mod declare;
 mod fit;
 mod limit;
@@ -9,6 +10,7 @@ mod read_back;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use convert::{Conversions, Destination, Unconverted, convert};
 pub(crate) use declare::declare;
 pub(crate) use fit::{Unfit, fit, fit_items, is_number};
 pub(crate) use highwater_database::Engine;

@@ -40,11 +40,13 @@ pub(crate) struct ColumnType {
     /// The source's own type name, which a target of the same engine can use. It is safe to put
     /// into a statement, because it consists of known words and numbers.
     pub(crate) native: Option<(Engine, String)>,
+    /// Whether the source pads the values with spaces that have no meaning, as in `char(n)`.
+    pub(crate) is_padded: bool,
 }
 
 impl From<T> for ColumnType {
     fn from(kind: T) -> Self {
-        Self { kind, native: None }
+        Self { kind, native: None, is_padded: false }
     }
 }
 
@@ -122,7 +124,12 @@ impl ColumnType {
             _ => None,
         };
         let native = engine.filter(|_| is_plain).map(|engine| (engine, declared.to_owned()));
-        Self { kind: kind.filter(|_| item == declared).unwrap_or(T::Other), native }
+        let kind = kind.filter(|_| item == declared).unwrap_or(T::Other);
+        // MySQL removes the padding itself.
+        let is_padded = origin != Origin::MySql
+            && matches!(kind, T::Text(_))
+            && ["character", "bpchar", "char", "nchar"].contains(&name.as_str());
+        Self { kind, native, is_padded }
     }
 }
 

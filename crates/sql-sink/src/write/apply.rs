@@ -15,6 +15,7 @@ use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::merging::name_partition;
 use super::progress::Counts;
 use super::tables::{Destination, Tables};
+use super::waiting::Waiting;
 use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
@@ -22,7 +23,7 @@ use crate::schema::Follower;
 use crate::settings::{Settings, WriteMode};
 use crate::sql::{Binding, Dialect as _, SNAPSHOT_KEYS, SnapshotKeys, Statement};
 use crate::target::{Checkpoint, Cleanup, CopyEvent, Target, is_own_table};
-use crate::types::Engine;
+use crate::types::{Conversions, Engine};
 
 pub(super) struct Applier {
     pub(super) settings: Arc<Settings>,
@@ -45,6 +46,8 @@ pub(super) struct Applier {
     pub(super) follower: Follower,
     /// The statements that remove what has rejected a record. They run after the rollback.
     pub(super) removals: Option<Vec<String>>,
+    /// The rows that wait for a unique value, or `None` if no row may wait.
+    pub(super) waiting: Option<Waiting>,
 }
 
 /// The category of an entry, which determines the entries that can be applied together with it.
@@ -86,6 +89,7 @@ impl Applier {
             statements,
             follower: Follower::default(),
             removals: None,
+            waiting: None,
         }
     }
 
@@ -150,8 +154,10 @@ impl Applier {
                 (Some(binding), _) => {
                     change.shape = Arc::clone(&binding.shape);
                     name_partition(&binding.shape, &mut change.action);
-                    entry.problem =
-                        fit(&self.settings, binding, &mut change.action).err().map(Box::new);
+                    match fit(&self.settings, binding, &mut change.action) {
+                        Ok(conversions) => entry.conversions = conversions,
+                        Err(error) => entry.problem = Some(Box::new(error)),
+                    }
                 }
                 (None, Some(shape)) if change.action != Action::Alter => change.shape = shape,
                 (None, _) => entry.change = None,
@@ -172,7 +178,13 @@ impl Applier {
     pub(super) async fn begin(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.is_committed, false) {
             self.snapshots.clear();
+            self.waiting.iter_mut().for_each(|waiting| waiting.is_outdated = true);
+            // A rollback does not restore MySQL's variables.
+            if self.settings.suspends_foreign_keys && self.settings.engine() == Engine::MySql {
+                self.target.resume_foreign_keys().await?;
+            }
         }
+        self.load_waiting().await?;
         self.counts = Counts::default();
         let begin = match self.settings.engine() {
             Engine::Postgres => "BEGIN; SET CONSTRAINTS ALL DEFERRED",
@@ -186,6 +198,7 @@ impl Applier {
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<Counts> {
         self.context.flush_reports().await?;
+        self.store_waiting().await?;
         self.target.commit(checkpoints).await.map_err(untolerated)?;
         (self.is_committed, self.tables.may_be_outdated) = (true, true);
         Ok(self.counts)
@@ -202,7 +215,7 @@ impl Applier {
         while let Some(range) = ranges.pop() {
             let (start, entries) = (range.start, &batch[range.clone()]);
             match self.attempt(entries).await {
-                Ok(()) => {}
+                Ok(()) => entries.iter().for_each(|it| self.counts.conversions += it.conversions),
                 // Splitting a failed group finds the bad record. It also ends in the source's order
                 // of statements, in case grouping caused the error.
                 Err(error)
@@ -229,7 +242,7 @@ impl Applier {
                 }
             }
         }
-        Ok(())
+        self.settle(batch).await
     }
 
     /// Applies entries that all have the same `Kind`. If the target rejects a record, the
@@ -258,6 +271,7 @@ impl Applier {
     async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
         let mut scopes = Vec::new();
         for binding in tables {
+            self.waiting.iter_mut().for_each(|waiting| waiting.discard(binding));
             scopes.push(self.scope(binding).await?);
         }
         self.clear_where(tables, &scopes).await.map(drop)
@@ -287,7 +301,7 @@ impl Applier {
         self.target.clean_up(&self.settings, &cleanup).await.map_err(untolerated)
     }
 
-    fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
+    pub(super) fn snapshot_keys(&self, binding: &Binding) -> Option<SnapshotKeys> {
         SnapshotKeys::of(self.settings.engine(), &self.settings.connector, binding)
     }
 
@@ -337,6 +351,7 @@ impl Applier {
             self.void_snapshots(Some(keys)).await?;
         }
         if *action == Action::SnapshotBegin && sweeps {
+            self.waiting.iter_mut().for_each(|waiting| waiting.discard(binding));
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 // Without a key, the snapshot's rows would be added to the old ones.
@@ -362,7 +377,7 @@ impl Applier {
     }
 
     /// Applies `errors.tolerance` to a record that cannot be written.
-    async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
+    pub(super) async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
         let is_removable = self.meets_obstacle(entry, &error).await?;
         let subject = entry.change.as_ref().map(|Change { shape, action, .. }| {
             let key = action.row().map(|row| shape.key_text(row)).filter(|key| !key.is_empty());
@@ -422,14 +437,17 @@ pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
     }
 }
 
-fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<()> {
-    let (old, new) = action.rows_mut();
+fn fit(settings: &Settings, binding: &Binding, action: &mut Action) -> Result<Conversions> {
+    let ((old, new), mut conversions) = (action.rows_mut(), Conversions::default());
     for (row, is_old) in [(old, true), (new, false)] {
         let Some(row) = row else { continue };
-        binding.fit(settings, row, is_old)?;
+        let converted = binding.fit(settings, row, is_old)?;
+        if !is_old {
+            conversions = converted;
+        }
         if row.iter().all(|cell| *cell == Cell::Missing) {
             return Err(unreadable("it has neither a key nor a value of any column"));
         }
     }
-    Ok(())
+    Ok(conversions)
 }

@@ -17,6 +17,7 @@ mod progress;
 mod rows;
 mod tables;
 mod task;
+mod waiting;
 mod writer;
 
 use std::sync::Arc;
@@ -27,8 +28,10 @@ pub(crate) use task::SqlSinkTask;
 
 use crate::record::{Action, Change, Shape};
 use crate::sql::Binding;
+use crate::types::Conversions;
 
 /// A queued record, with its decoded change and its place in the source transaction.
+#[derive(Clone)]
 struct Entry {
     record: LogRecord,
     hw: Option<Hw>,
@@ -53,6 +56,8 @@ struct Entry {
     is_replaced: bool,
     /// Whether the schema change that this record needs has been made.
     is_evolved: bool,
+    /// The number of values in the new row that each rule has converted.
+    conversions: Conversions,
 }
 
 impl Entry {
@@ -71,6 +76,7 @@ impl Entry {
             follows_skip: false,
             is_replaced: false,
             is_evolved: false,
+            conversions: Conversions::default(),
         }
     }
 
@@ -91,6 +97,12 @@ impl Entry {
     /// target table.
     fn action(&self) -> Option<(&Binding, &Action)> {
         Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
+    }
+
+    /// Returns true for a row or a mark of a snapshot.
+    fn is_from_snapshot(&self) -> bool {
+        matches!(self.action(), Some((_, Action::SnapshotBegin | Action::SnapshotEnd)))
+            || self.hw.as_ref().is_some_and(|hw| hw.lane.is_none())
     }
 
     /// Returns true for a delete that no DELETE statement in the source caused.

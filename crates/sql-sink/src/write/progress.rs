@@ -3,6 +3,7 @@
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
 use crate::target::{Defect, Defects, dismissal};
+use crate::types::Conversions;
 
 /// Row and gap counts since the task started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -14,6 +15,9 @@ pub(super) struct Counts {
     pub(super) not_found: u64,
     pub(super) swept: u64,
     pub(super) gaps: u64,
+    /// The number of records that were written without foreign key checks after a violation.
+    pub(super) unchecked: u64,
+    pub(super) conversions: Conversions,
 }
 
 impl std::ops::AddAssign for Counts {
@@ -23,6 +27,8 @@ impl std::ops::AddAssign for Counts {
         self.not_found += other.not_found;
         self.swept += other.swept;
         self.gaps += other.gaps;
+        self.unchecked += other.unchecked;
+        self.conversions += other.conversions;
     }
 }
 
@@ -40,11 +46,19 @@ pub(super) struct Progress {
     /// Whether the writer has part of a source transaction, and waits for the rest.
     pub(super) is_waiting: bool,
     pub(super) defects: Defects,
+    /// The number of committed rows that wait for a unique value, and the table of one of them.
+    pub(super) waiting_rows: Option<(u64, String)>,
     pub(super) failure: Option<ConnectorError>,
 }
 
 impl Progress {
     fn warning(&self) -> Option<String> {
+        if let Some((_, table)) = self.waiting_rows.as_ref() {
+            return Some(format!(
+                "rows of table {table} violate a unique index, and wait for the changes that follow the snapshot; \
+                 if the source does not have that index, drop it in the target"
+            ));
+        }
         let (table, defect) = self.defects.iter().rev().max_by_key(|(_, defect)| **defect)?;
         let cause = match defect {
             Defect::Dropped => "was dropped in the target, and has only the later changes",
@@ -63,7 +77,8 @@ impl Progress {
     }
 
     pub(super) fn facts(&self, duplicates: u64) -> Vec<Fact> {
-        let Counts { rows, incomplete, not_found, swept, gaps } = self.counts;
+        let Counts { rows, incomplete, not_found, swept, gaps, unchecked, conversions } =
+            self.counts;
         let usual = [
             ("rows_written", rows),
             ("transactions", self.transactions),
@@ -74,8 +89,11 @@ impl Progress {
             ("rows_incomplete", incomplete),
             ("rows_not_found", not_found),
             ("gaps", gaps),
+            ("rows_without_foreign_key_checks", unchecked),
+            ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |(count, _)| *count)),
         ];
-        let all = usual.into_iter().chain(rare.into_iter().filter(|(_, count)| *count > 0));
+        let rare = rare.into_iter().chain(conversions.facts());
+        let all = usual.into_iter().chain(rare.filter(|(_, count)| *count > 0));
         let warning = self.warning().map(|warning| ("warnings", warning));
         let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);
         let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();

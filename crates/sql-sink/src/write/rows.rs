@@ -1,15 +1,19 @@
 //! Writes row changes inside a savepoint, so that they can be rolled back if the target rejects a
 //! record.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use highwater_connector::Retry;
 
 use super::Entry;
 use super::apply::Applier;
 use super::progress::Counts;
-use crate::error::Result;
+use crate::error::{Result, bad_record};
 use crate::record::{Action, Change};
-use crate::sql::{Binding, Count, Dialect as _, Statement, Step, Verb, steps};
-use crate::target::{Cleanup, CopyEvent};
+use crate::sql::{
+    Binding, BulkDelete, Count, Dialect as _, Statement, Step, Verb, net_steps, steps,
+};
+use crate::target::{Cleanup, CopyEvent, Violation};
 use crate::types::Engine;
 
 const SAVE: &str = "SAVEPOINT batch";
@@ -24,6 +28,14 @@ struct Plan<'a> {
     /// True if every statement removes rows that the source did not delete itself. Such statements
     /// must not cascade to other tables.
     is_cleanup: bool,
+    /// True if changes of a table without a key were reordered, which is right only if every old
+    /// row is found.
+    must_find_rows: bool,
+}
+
+/// Returns the error that makes the caller split a group of entries.
+fn split() -> highwater_connector::ConnectorError {
+    bad_record("these changes must be applied one by one")
 }
 
 /// Returns true if the target will differ from the source after this entry, because a column value
@@ -43,15 +55,90 @@ impl Applier {
     /// Applies row changes. If a record is rejected, the transaction is left as it was before the
     /// call.
     pub(super) async fn write_rows(&mut self, entries: &[Entry]) -> Result<()> {
-        let steps = steps(entries.iter().filter_map(Entry::action));
+        if let Some(waiting) = &mut self.waiting
+            && entries.iter().any(|entry| waiting.is_changed_by(entry))
+        {
+            let [entry] = entries else { return Err(split()) };
+            if waiting.absorb(entry) {
+                self.counts.rows += 1;
+                return Ok(());
+            }
+        }
+        let Err(mut error) = self.write_steps(entries).await else { return Ok(()) };
+        if Violation::of(&error) == Some(Violation::ForeignKey)
+            && (entries.len() == 1 || entries.iter().all(Entry::is_from_snapshot))
+            && self.suspend_foreign_keys().await?
+        {
+            let written = self.write_steps(entries).await;
+            if !written.as_ref().is_err_and(|error| error.retry == Retry::Backoff) {
+                self.target.resume_foreign_keys().await?;
+            }
+            let Err(other) = written else {
+                self.counts.unchecked += entries.len() as u64;
+                return Ok(());
+            };
+            error = other;
+        }
+        match (entries, Violation::of(&error)) {
+            ([entry], Some(Violation::Unique)) if self.postpone(entry).await? => Ok(()),
+            _ => Err(error),
+        }
+    }
+
+    /// Suspends foreign keys if the settings and the user's privileges allow that.
+    pub(super) async fn suspend_foreign_keys(&mut self) -> Result<bool> {
+        Ok(self.settings.suspends_foreign_keys && self.target.suspend_foreign_keys().await?)
+    }
+
+    /// Groups the entries' changes into steps. Also returns whether it reordered the changes of a
+    /// table without a key.
+    fn group<'a>(&self, entries: &'a [Entry]) -> (Vec<Step<'a>>, bool) {
+        let changes = || entries.iter().filter_map(Entry::action);
+        let mut tables = BTreeMap::<_, Vec<_>>::new();
+        let (engine, checks) = (self.settings.engine(), self.settings.checks_foreign_keys);
+        // A table whose records have several shapes may have a key in only some of them.
+        let keyless = changes().filter(|(binding, _)| binding.shape.key.is_empty());
+        let keyless: BTreeSet<_> = keyless.map(|(binding, _)| &binding.table.name).collect();
+        for change in changes().filter(|(binding, _)| keyless.contains(&binding.table.name)) {
+            tables.entry(&change.0.table.name).or_default().push(change);
+        }
+        // MySQL cannot suspend triggers, but highwater replicate rejects a target that has any.
+        let is_unlinked = !checks && (engine == Engine::Postgres || self.waiting.is_some());
+        let (mut netted, mut is_reordered) = (Vec::new(), false);
+        tables.retain(|_, changes| {
+            let may_reorder = is_unlinked || changes.iter().all(|(it, _)| !it.table.is_linked);
+            let Some(steps) = net_steps(engine, changes).filter(|_| may_reorder) else {
+                return false;
+            };
+            is_reordered |= changes.iter().any(|(_, action)| !matches!(action, Action::Delete(_)));
+            netted.extend(steps);
+            true
+        });
+        netted.extend(steps(changes().filter(|(it, _)| !tables.contains_key(&it.table.name))));
+        (netted, is_reordered)
+    }
+
+    async fn write_steps(&mut self, entries: &[Entry]) -> Result<()> {
+        let (steps, must_find_rows) = self.group(entries);
         let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
-        let mut plan = Plan { is_cleanup, ..Plan::default() };
+        let mut plan = Plan { is_cleanup, must_find_rows, ..Plan::default() };
+        let engine = self.settings.engine();
         for step in &steps {
-            let keys = self.running_snapshot(step.binding).await?;
-            plan.statements.extend(self.settings.engine().statements(step, keys.as_ref()));
+            if engine == Engine::MySql && step.verb == Verb::DeleteOne && step.rows.len() > 1 {
+                for deletes in BulkDelete::of(step) {
+                    let census = self.target.query(&deletes.census()).await?;
+                    plan.statements.extend(deletes.statements(&census));
+                }
+            } else {
+                let keys = self.running_snapshot(step.binding).await?;
+                plan.statements.extend(engine.statements(step, keys.as_ref()));
+            }
             plan.tables.resize(plan.statements.len(), step.binding);
         }
+        let rows = entries.iter().filter_map(Entry::action).filter_map(|(_, action)| action.row());
+        let mut counts = Counts { rows: rows.count() as u64, ..Counts::default() };
         if plan.statements.is_empty() {
+            self.counts += counts;
             return Ok(());
         }
         let changed = match self.run(&mut plan).await {
@@ -62,15 +149,13 @@ impl Applier {
             changed => changed?,
         };
         self.check_assumptions(&steps).await?;
-        let mut counts = Counts::default();
-        counts.rows += steps.iter().map(|step| step.rows.len() as u64).sum::<u64>();
         let incomplete = entries.iter().filter(|entry| is_incomplete(entry));
         let mut defective: Vec<_> = incomplete.filter_map(|it| it.binding.as_deref()).collect();
         counts.incomplete += defective.len() as u64;
         for ((statement, table), rows) in plan.statements.iter().zip(plan.tables).zip(changed) {
             match statement.count {
                 Count::Incomplete if rows > 0 => counts.incomplete += rows,
-                Count::Found if rows == 0 => counts.not_found += 1,
+                Count::Found(wanted) if rows < wanted => counts.not_found += wanted - rows,
                 _ => continue,
             }
             defective.push(table);
@@ -94,18 +179,23 @@ impl Applier {
         }
         let (count, may_displace) = (plan.statements.len(), plan.statements.iter().any(displaces));
         plan.statements.insert(0, SAVE.to_owned().into());
-        plan.statements.extend((!may_displace).then(|| RELEASE.to_owned().into()));
+        let may_undo = may_displace || plan.must_find_rows;
+        plan.statements.extend((!may_undo).then(|| RELEASE.to_owned().into()));
         let changed = self.target.run(&plan.statements).await;
         plan.statements.remove(0);
         plan.statements.truncate(count);
         let changed: Vec<_> = changed?.into_iter().skip(1).collect();
+        let is_missed = |(statement, rows): (&Statement<'_>, &u64)| matches!(statement.count, Count::Found(wanted) if *rows < wanted);
+        if plan.must_find_rows && plan.statements.iter().zip(&changed).any(is_missed) {
+            return Err(split());
+        }
         // A key change rarely has to remove another row, so the check for cascades runs only when
         // one did.
         if plan.statements.iter().zip(&changed).any(|(it, rows)| displaces(it) && *rows > 0) {
             self.target.execute(UNDO).await?;
             return self.run_guarded(plan).await;
         }
-        if may_displace {
+        if may_undo {
             self.target.execute(RELEASE).await?;
         }
         Ok(changed)

@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use super::Entry;
 use super::apply::{Applier, untolerated};
 use super::progress::Progress;
+use super::waiting::Waiting;
 use crate::error::{Result, code, retry};
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target};
@@ -57,7 +58,9 @@ impl Writer {
         progress: watch::Sender<Progress>,
     ) -> Self {
         let batch_size = settings.batch_size;
-        let applier = Applier::new(settings, context, target);
+        let is_alone = checkpoints.len() == 1 && settings.defers_unique_checks;
+        let mut applier = Applier::new(settings, context, target);
+        applier.waiting = checkpoints.keys().next().filter(|_| is_alone).cloned().map(Waiting::new);
         Self {
             applier,
             batch_size,
@@ -83,6 +86,8 @@ impl Writer {
         let (mut pending, mut received) = (Vec::new(), 0);
         self.check_copies().await?;
         self.report_defects().await?;
+        self.applier.load_waiting().await?;
+        self.report_waiting_rows();
         loop {
             let count = self.next_batch(&pending);
             if count > 0 {
@@ -129,6 +134,11 @@ impl Writer {
                 self.applier.target.confirm(partition, checkpoint).await?;
             }
             self.applier.follow_schema(&[]).await?;
+            // An operator may have dropped the index for which rows wait.
+            if self.progress.borrow().waiting_rows.is_some() {
+                self.changed.extend(self.checkpoints.keys().cloned());
+                self.write(Vec::new()).await?;
+            }
             self.check_copies().await?;
             self.report_defects().await?;
         }
@@ -165,6 +175,11 @@ impl Writer {
         let defects = self.applier.target.defects().await?;
         self.progress.send_modify(|progress| progress.defects = defects);
         Ok(())
+    }
+
+    fn report_waiting_rows(&self) {
+        let rows = self.applier.waiting.as_ref().and_then(Waiting::summary);
+        self.progress.send_modify(|progress| progress.waiting_rows = rows);
     }
 
     /// Looks for target tables that somebody has dropped and created again, at most once per
@@ -264,6 +279,7 @@ impl Writer {
         let stored: Vec<_> =
             self.checkpoints.iter().filter(|(at, _)| changed.contains(at)).collect();
         let counts = self.applier.commit(&stored).await?;
+        self.report_waiting_rows();
         if std::mem::take(&mut self.applier.target.has_new_defects) {
             let defects = self.applier.target.defects().await?;
             self.progress.send_modify(|progress| progress.defects = defects);

@@ -198,6 +198,10 @@ pub(super) async fn checked_config(
         let config = Value::from(plan.config(stored)?);
         let mut findings =
             configs::check(api, &plan.name, &config, true).await?.unwrap_or_default();
+        // The source accepted the login, but locks or load delay the checks. The task repeats them.
+        if findings.extract_if(.., |finding| finding["code"] == "SOURCE_SILENT").count() > 0 {
+            output::note("warning  the source is busy; the connector checks it when it starts");
+        }
         // A running connector only warns of these, but a mistyped list would stop capturing tables.
         if stored.is_some_and(|stored| stored[TABLES] != config[TABLES]) {
             let is_of_tables = |it: &&mut Value| {

@@ -6,12 +6,12 @@ use highwater_connector::name_pattern;
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
-use crate::cli::capture::RETRY;
+use super::obstacles::{self, Features, Obstacle, listed};
 use crate::cli::endpoint::{Endpoint, name_filter, selected, sink_settings};
 use crate::error::{CliError, Exit};
 use crate::record_text::printable;
 
-const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
+pub(super) const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 
 /// The table in which the sink stores its position.
 pub(super) const OFFSETS: &str = "highwater_offsets";
@@ -29,6 +29,17 @@ pub(super) struct Setup<'a> {
     /// writes a partition's rows to the partitioned table.
     pub(super) follows: bool,
     pub(super) may_overwrite: bool,
+    /// The sink's configuration, if the sink does not exist yet.
+    pub(super) new_sink: Option<&'a Value>,
+}
+
+/// The result of the checks of a usable target.
+#[derive(Default)]
+pub(super) struct Checked {
+    /// The source's selected tables.
+    pub(super) tables: Vec<Listed>,
+    /// The settings that a new sink needs for this target.
+    pub(super) sink_settings: Vec<(&'static str, &'static str)>,
 }
 
 fn rejected(what: &str, remedy: &str) -> CliError {
@@ -85,12 +96,12 @@ pub(super) fn no_cycle(
     Ok(())
 }
 
-/// Checks the target, and changes nothing in either database. Returns the source's selected tables.
+/// Checks the target, and changes nothing in either database.
 pub(super) async fn target(
     source: &mut Database,
     target: &mut Database,
     setup: &Setup<'_>,
-) -> Result<Vec<Listed>, CliError> {
+) -> Result<Checked, CliError> {
     let names = target.target_names(source, setup.format).await?;
     let all = source.tables().await?;
     let tables = selected(setup.config, &all)?;
@@ -127,30 +138,53 @@ pub(super) async fn target(
             "choose another database as the target; it can be on the same server",
         ));
     }
-    is_writable(target, copies.keys().map(|copy| (copy, existing.contains(copy))), setup.follows)
-        .await?;
+    let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
+    let mut found = Vec::from_iter(missing_privileges(target, wanted, setup.follows).await?);
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
     let written: BTreeSet<_> =
         written.iter().map(|table| names.of(&owner(table))).chain([own]).collect();
-    for copy in copies
-        .keys()
-        .filter(|it| !setup.may_overwrite && existing.contains(*it) && !written.contains(*it))
-    {
-        if !target
-            .rows(&format!("SELECT 1 FROM {} LIMIT 1", copy.quoted(target.engine)))
-            .await?
-            .is_empty()
-        {
-            return Err(rejected(
-                &format!(
-                    "the target's table {copy} already has rows, which the sink would replace or delete"
-                ),
-                "check that the source URL comes first; to replace the rows, add --overwrite",
-            ));
+    let features = Features::read(target, &copies.keys().collect()).await?;
+    found.extend(features.unwritable());
+    let is_foreign = |copy: &&TableName| existing.contains(*copy) && !written.contains(*copy);
+    if !setup.may_overwrite {
+        let foreign = copies.keys().filter(is_foreign).collect();
+        found.extend(filled_tables(target, foreign, found.is_empty()).await?);
+    }
+    let mut sink_settings = Vec::new();
+    if let Some(sink) = setup.new_sink {
+        sink_settings.extend(obstacles::NEW_SINK);
+        sink_settings.extend(features.suspension(target, sink, &mut found).await?);
+    }
+    obstacles::report(&found).map(|()| Checked { tables, sink_settings })
+}
+
+/// Returns an obstacle if any of `tables` has rows. Unless `can_read`, a table that the user may
+/// not read is passed over, because the missing privilege is already reported.
+async fn filled_tables(
+    target: &mut Database,
+    tables: Vec<&TableName>,
+    can_read: bool,
+) -> Result<Option<Obstacle>, CliError> {
+    let mut filled = Vec::new();
+    for table in tables {
+        match target.rows(&format!("SELECT 1 FROM {} LIMIT 1", table.quoted(target.engine))).await {
+            Err(error) if !can_read && error.cause == Cause::Denied => {}
+            rows => filled.extend(rows?.first().map(|_| table.to_string())),
         }
     }
-    Ok(tables)
+    let subject = match &filled[..] {
+        [] => return Ok(None),
+        [table] => format!("table {table} already has"),
+        _ => format!("tables {} already have", listed(&filled)),
+    };
+    Ok(Some(Obstacle {
+        exit: Exit::Refused,
+        what: format!("the target's {subject} rows, which the sink would replace or delete"),
+        advice: "check that the source URL comes first; to replace the rows, add --overwrite"
+            .into(),
+        sql: Vec::new(),
+    }))
 }
 
 /// Returns the name of the topmost partitioned table that contains `table`. If `table` is not a
@@ -173,12 +207,13 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
     standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
 }
 
-/// Checks that the user can write the tables that exist, and create the others.
-async fn is_writable(
+/// Returns an obstacle if the user cannot write the tables that exist, or create the others. Fails
+/// if the target is read-only.
+async fn missing_privileges(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,
     follows: bool,
-) -> Result<(), CliError> {
+) -> Result<Option<Obstacle>, CliError> {
     let (is_read_only, user) = match target.engine {
         Engine::Postgres => (
             "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
@@ -201,15 +236,14 @@ async fn is_writable(
             Engine::Postgres => postgres_lacks(target, table, exists).await?,
             Engine::MySql => mysql_lacks(target, table, exists, follows).await,
         };
-        grants.extend(lacking.map(|what| format!("\n    GRANT {what} TO {user};")));
+        grants.extend(lacking.map(|what| format!("GRANT {what} TO {user}")));
     }
-    if grants.is_empty() {
-        return Ok(());
-    }
-    let grants: String = grants.into_iter().collect();
-    let what = format!("user {user} cannot create or write the tables of the target");
-    Err(CliError::unchanged(Exit::Denied, REJECTED, what)
-        .remedy(format!("run this SQL in the target as an administrator, then {RETRY}\n{grants}")))
+    Ok((!grants.is_empty()).then(|| Obstacle {
+        exit: Exit::Denied,
+        what: format!("user {user} cannot create or write the tables of the target"),
+        advice: String::new(),
+        sql: grants.into_iter().collect(),
+    }))
 }
 
 /// Returns the PostgreSQL privileges that the user lacks to write or create a target table, in

@@ -11,10 +11,11 @@ use serde_json::Value;
 use super::checks::{OFFSETS, root_of};
 use super::replaced::{delivers_all_rows, has_rows, is_replaced, is_set_aside};
 use super::{
-    Connectors, STATEMENT_TIMEOUT, evolution, has_snapshot_rows, own_path, request_snapshots,
+    Connectors, STATEMENT_TIMEOUT, evolution, has_snapshot_rows, own_path, path, request_snapshots,
     table_format,
 };
 use crate::cli::api::Api;
+use crate::cli::capture::RETRY;
 use crate::cli::connector::outcome::Watch;
 use crate::cli::connector::status::warnings;
 use crate::cli::endpoint::{Endpoint, selected};
@@ -34,6 +35,9 @@ const UNFILLED: &str = "unfilled";
 /// Time allowed for a running sink to notice that its checkpoint is missing from the target
 /// database.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Time allowed for a running sink to insert the rows that wait for a unique value.
+const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,6 +78,7 @@ pub(crate) struct Copies<'a> {
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     lost_since: Option<Instant>,
+    waiting_since: Option<Instant>,
 }
 
 impl<'a> Copies<'a> {
@@ -89,6 +94,7 @@ impl<'a> Copies<'a> {
             suspects: None,
             has_refilled: false,
             lost_since: None,
+            waiting_since: None,
         }
     }
 
@@ -120,6 +126,25 @@ impl<'a> Copies<'a> {
                 ));
             }
             return Ok(TargetState::Behind);
+        }
+        // The sink stores the rows that violate a unique index under names that begin with `!`.
+        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table"]).await?;
+        if own.iter().any(
+            |row| matches!(&row[..], [name, source] if name.starts_with('!') && source.is_empty()),
+        ) {
+            if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
+                return Ok(TargetState::Behind);
+            }
+            let status = api.get(&path(sink, "/status")).await?;
+            let warning = plain(&status["tasks"][0]["highwater"]["facts"]["warnings"]);
+            let what = format!(
+                "the target lacks rows of the source: {}",
+                warning.split(", and wait").next().unwrap_or_default()
+            );
+            let remedy = format!(
+                "drop the index in the target, or correct the rows in the source; then {RETRY}"
+            );
+            return Err(incomplete(&what, remedy));
         }
         let mut tables = self.expected(api, names, source, &mut target).await?;
         let differing =

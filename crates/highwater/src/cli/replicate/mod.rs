@@ -1,8 +1,9 @@
 //! `highwater replicate`: creates a source connector, and a SQL sink that reads the source's trail
 //! topic. Uses `capture` and `endpoint`.
 //!
-//! `checks` rejects an unsafe or unusable target database. `evolution` chooses how schema changes
-//! are applied. `schema` creates the target's types and indexes, if needed with `pg_dump`.
+//! `checks` rejects an unsafe or unusable target database, with the help of `obstacles`.
+//! `evolution` chooses how schema changes are applied. `schema` creates the target's types and
+//! indexes, if needed with `pg_dump`.
 //! `progress` reports on the running pipeline. `goal` waits until the target has
 //! caught up: `catch_up` or `log_position` waits for the connectors, and `copies` then checks the
 //! target tables.
@@ -14,6 +15,7 @@ mod evolution;
 mod first_copy;
 pub(super) mod goal;
 mod log_position;
+mod obstacles;
 mod pg_dump;
 mod progress;
 mod replaced;
@@ -26,7 +28,7 @@ use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::qualified_name;
 use highwater_sql_sink::schema::Stage;
-use highwater_verify::{Database, Listed, TableName};
+use highwater_verify::{Database, TableName};
 use serde_json::{Map, Value, json};
 
 use self::copies::Copies;
@@ -67,14 +69,14 @@ pub(crate) async fn run(
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
     let plan = Plan::new(&request, plugins, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
-    let (tables, evolution, is_evolution_chosen, may_bypass_links) = Default::default();
+    let (checked, evolution, is_evolution_chosen, may_bypass_links) = Default::default();
     let mut pipeline = Pipeline {
         arguments,
         plan,
         sink,
         source,
         target,
-        tables,
+        checked,
         evolution,
         is_evolution_chosen,
         may_bypass_links,
@@ -105,8 +107,8 @@ struct Pipeline<'a> {
     sink: String,
     source: Endpoint,
     target: Endpoint,
-    /// The source's selected tables, once the databases have been checked.
-    tables: Vec<Listed>,
+    /// The result of checking the databases. It is empty until they have been checked.
+    checked: checks::Checked,
     evolution: Evolution,
     /// Whether `evolution` is final. The sink's schema settings depend on it.
     is_evolution_chosen: bool,
@@ -352,8 +354,9 @@ impl Pipeline<'_> {
             format: format.as_deref(),
             follows: evolution::follows(&sink),
             may_overwrite: self.arguments.overwrite,
+            new_sink: stored_sink.is_none().then_some(&sink),
         };
-        self.tables = checks::target(&mut source, &mut target, &setup).await?;
+        self.checked = checks::target(&mut source, &mut target, &setup).await?;
         Ok(true)
     }
 
@@ -375,6 +378,8 @@ impl Pipeline<'_> {
         if let Some(format) = self.target.table_format(&self.source).filter(|_| stored.is_none()) {
             config.insert(TABLE_FORMATS[1].to_owned(), format.into());
         }
+        let needed = self.checked.sink_settings.iter();
+        config.extend(needed.map(|(key, value)| ((*key).to_owned(), (*value).into())));
         if self.evolution.sets_sink {
             config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
         }
@@ -468,7 +473,7 @@ impl Pipeline<'_> {
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
         capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
-        if has_history && is_sink_new && has_snapshot_rows(source) && !self.tables.is_empty() {
+        if has_history && is_sink_new && has_snapshot_rows(source) && !self.checked.tables.is_empty() {
             self.snapshot_again(api).await.map_err(kept)?;
         }
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
@@ -482,8 +487,8 @@ impl Pipeline<'_> {
             "connector {name} has run before; reading its tables again for the new target"
         ));
         // Requesting a partitioned table includes its partitions.
-        let is_listed = |name: &TableName| self.tables.iter().any(|it| it.name == *name);
-        let roots = self.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
+        let is_listed = |name: &TableName| self.checked.tables.iter().any(|it| it.name == *name);
+        let roots = self.checked.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
         let tables: Vec<_> =
             roots.map(|it| qualified_name(&it.name.schema, &it.name.table)).collect();
         request_snapshots(api, name, &tables).await

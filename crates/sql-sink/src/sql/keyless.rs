@@ -1,0 +1,95 @@
+//! Groups the changes of a table without a key, so that one scan finds all their rows.
+//!
+//! Such a table is a multiset: the result of its changes does not depend on their order, provided
+//! that every old row is found. So the changes are reduced to their net effect, and are applied as
+//! deletes, then updates, then inserts. If an old row is not found, the caller must use the
+//! source's order instead.
+
+use std::collections::HashMap;
+
+use super::batch::present;
+use super::{Binding, Step, Verb};
+use crate::record::{Action, Row};
+use crate::types::Engine;
+
+/// The net effect of changes on one row. An insert has no old row, and a delete has no new row.
+struct Effect<'a> {
+    old: Option<&'a Row>,
+    new: Option<&'a Row>,
+}
+
+/// Returns the steps for the net effect of one table's changes. Returns `None` if the table has a
+/// key, if the changes have different shapes, or if an old row lacks a value.
+pub(crate) fn net_steps<'a>(
+    engine: Engine,
+    changes: &[(&'a Binding, &'a Action)],
+) -> Option<Vec<Step<'a>>> {
+    let (binding, _) = *changes.first()?;
+    let is_alike = |(other, _): &(&Binding, _)| other.shape.id == binding.shape.id;
+    let finds_rows = |(_, action): &(_, &Action)| !matches!(action, Action::Insert(_));
+    if !binding.shape.key.is_empty()
+        || !changes.iter().all(is_alike)
+        || changes.iter().copied().filter(finds_rows).count() < 2
+    {
+        return None;
+    }
+    let written = binding.written().count();
+    let is_whole = |row: &Row| present(row).count() == written;
+    let (mut effects, mut by_new_row) = (Vec::<Effect<'a>>::new(), HashMap::<_, Vec<_>>::new());
+    for (_, action) in changes {
+        let (old, new) = match *action {
+            Action::Insert(new) => (None, Some(new)),
+            Action::Update { before: Some(old), after, .. } => (Some(old), Some(after)),
+            Action::Delete(old) => (Some(old), None),
+            _ => return None,
+        };
+        if !old.is_none_or(is_whole) {
+            return None;
+        }
+        let replaced = old.filter(|_| new.is_none_or(is_whole));
+        let at = replaced.and_then(|old| by_new_row.get_mut(old)?.pop()).unwrap_or(effects.len());
+        match effects.get_mut(at) {
+            Some(earlier) => earlier.new = new,
+            None => effects.push(Effect { old, new }),
+        }
+        if let Some(new) = new {
+            by_new_row.entry(new).or_default().push(at);
+        }
+    }
+    // MySQL has no row address, so it cannot update many rows to different values in one scan.
+    let replaces = engine == Engine::MySql && !binding.has_own_columns();
+    let mut steps = Vec::new();
+    for Effect { old, new } in effects {
+        let mut add = |verb, old, new| add_to_step(&mut steps, binding, verb, (old, new));
+        match (old, new) {
+            (Some(old), Some(new)) if replaces && is_whole(new) => {
+                add(Verb::DeleteOne, old, old);
+                add(Verb::Insert, new, new);
+            }
+            (Some(old), Some(new)) if binding.changes_identity(old, new) => return None,
+            (Some(old), Some(new)) => add(Verb::UpdateOne, old, new),
+            (Some(old), None) => add(Verb::DeleteOne, old, old),
+            (None, Some(new)) => add(Verb::Insert, new, new),
+            (None, None) => {}
+        }
+    }
+    steps.sort_by_key(|step| (step.verb != Verb::DeleteOne, step.verb == Verb::Insert));
+    Some(steps)
+}
+
+fn add_to_step<'a>(
+    steps: &mut Vec<Step<'a>>,
+    binding: &'a Binding,
+    verb: Verb,
+    rows: (&'a Row, &'a Row),
+) {
+    let fits = |step: &&mut Step<'_>| {
+        step.verb == verb && present(rows.1).eq(step.columns.iter().copied())
+    };
+    match steps.iter_mut().find(fits) {
+        Some(step) => step.rows.push(rows),
+        None => {
+            steps.push(Step { binding, verb, columns: present(rows.1).collect(), rows: vec![rows] })
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Writes a JSON document so that MySQL stores its numbers exactly.
+//!
+//! MySQL's JSON parser multiplies a number's digits by a power of ten, which can change the last
+//! digit of a double. Its SQL parser is exact, so such numbers are written as SQL literals.
+
+use serde_json::{Number, Value};
+
+use super::{join, literal};
+
+/// The most digits that a double always holds exactly.
+const EXACT_DIGITS: usize = 15;
+
+/// Returns an SQL expression for a document.
+pub(super) fn expression(document: &str) -> String {
+    let parsed = serde_json::from_str(document).ok().filter(has_fragile_number);
+    parsed.map_or_else(|| literal(document), |value| format!("CAST({} AS JSON)", built(&value)))
+}
+
+/// Returns the value of a number that the JSON parser might change.
+fn fragile(number: &Number) -> Option<f64> {
+    let text = number.as_str();
+    let is_long = text.bytes().filter(u8::is_ascii_digit).count() > EXACT_DIGITS;
+    let is_integer = number.is_i64() || number.is_u64();
+    (!is_integer && (is_long || text.contains(['e', 'E']))).then(|| number.as_f64())?
+}
+
+fn has_fragile_number(value: &Value) -> bool {
+    match value {
+        Value::Number(number) => fragile(number).is_some(),
+        Value::Array(items) => items.iter().any(has_fragile_number),
+        Value::Object(members) => members.values().any(has_fragile_number),
+        _ => false,
+    }
+}
+
+fn built(value: &Value) -> String {
+    match value {
+        Value::Array(items) if has_fragile_number(value) => {
+            format!("JSON_ARRAY({})", join(items, ",", built))
+        }
+        Value::Object(members) if has_fragile_number(value) => {
+            let member =
+                |(name, value): (&String, _)| format!("{},{}", literal(name), built(value));
+            format!("JSON_OBJECT({})", join(members, ",", member))
+        }
+        _ => match value.as_number().and_then(fragile) {
+            Some(double) => format!("{double:e}"),
+            None => format!("CAST({} AS JSON)", literal(&value.to_string())),
+        },
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads a row of the target as text, and inserts it again.
+
+use std::collections::BTreeMap;
+
+use super::snapshot::row_hash;
+use super::{Binding, Column, Dialect as _, SNAPSHOT_KEYS, Table, join, typed_literal};
+use crate::record::{Cell, Row};
+use crate::types::{Engine, SqlType};
+
+/// A row's values by the names of the target's columns. `None` is NULL.
+pub(crate) type Values = BTreeMap<String, Option<String>>;
+
+/// Marks a value that is not NULL, because a query returns NULL as an empty text.
+const PRESENT: char = '=';
+
+fn stored_columns(table: &Table) -> impl Iterator<Item = &Column> {
+    table.columns.iter().filter(|column| !column.is_generated)
+}
+
+impl Binding {
+    /// Returns the values that a row has in the given columns.
+    pub(crate) fn values(&self, row: &Row, columns: impl Iterator<Item = usize>) -> Values {
+        let value = |at: usize| {
+            let column = self.column(at).filter(|_| row[at] != Cell::Missing)?;
+            Some((column.name.clone(), row[at].text().map(str::to_owned)))
+        };
+        columns.filter_map(value).collect()
+    }
+}
+
+fn literal_of(engine: Engine, column: &Column, value: Option<&str>) -> String {
+    value.map_or_else(|| "NULL".to_owned(), |text| typed_literal(engine, column, text))
+}
+
+/// Returns the condition that the row aliased `t` has these values in the key's columns.
+fn has_key(engine: Engine, table: &Table, key: &Values) -> String {
+    let equal = |column: &Column| {
+        let value = literal_of(engine, column, key.get(&column.name)?.as_deref());
+        Some(format!("t.{} = {value}", engine.quoted(&column.name)))
+    };
+    join(table.columns.iter().filter_map(equal), " AND ", |condition| condition)
+}
+
+/// Returns a query for the row with a key. [`parse`] reads its result.
+pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
+    let text = |column: &Column| {
+        let name = format!("t.{}", engine.quoted(&column.name));
+        let value = match (engine, column.kind) {
+            (Engine::Postgres, _) => return format!("'{PRESENT}' || {name}::text"),
+            (_, SqlType::Binary(_)) => format!(r"'\x', HEX({name})"),
+            (_, SqlType::Bits(_)) => format!("BIN({name} + 0)"),
+            // MySQL prints only six digits of a FLOAT.
+            (_, SqlType::Float32) => format!("{name} + 0e0"),
+            _ => format!("CONVERT({name} USING utf8mb4)"),
+        };
+        format!("CONCAT('{PRESENT}', {value})")
+    };
+    let (fields, condition) =
+        (join(stored_columns(table), ", ", text), has_key(engine, table, key));
+    format!("SELECT {fields} FROM {} t WHERE {condition} FOR UPDATE", table.rows(engine))
+}
+
+/// Converts a row of the query from [`select`].
+pub(crate) fn parse(table: &Table, fields: &[String]) -> Values {
+    let value = |(column, field): (&Column, &String)| {
+        (column.name.clone(), field.strip_prefix(PRESENT).map(str::to_owned))
+    };
+    stored_columns(table).zip(fields).map(value).collect()
+}
+
+pub(crate) fn insert(engine: Engine, table: &Table, values: &Values) -> String {
+    let given = || stored_columns(table).filter_map(|it| Some((it, values.get(&it.name)?)));
+    format!(
+        "INSERT INTO {} ({}){} VALUES ({})",
+        engine.qualified(&table.name),
+        join(given(), ", ", |(column, _)| engine.quoted(&column.name)),
+        if engine == Engine::Postgres { " OVERRIDING SYSTEM VALUE" } else { "" },
+        join(given(), ", ", |(column, value)| literal_of(engine, column, value.as_deref())),
+    )
+}
+
+/// Returns the statement that keeps a running snapshot from deleting the row with a key.
+/// `table_id` identifies the snapshot's hashes.
+pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -> Option<String> {
+    let columns = table.keys.first()?.iter().map(|name| format!("t.{}", engine.quoted(name)));
+    let hash = row_hash(engine, &columns.collect::<Vec<_>>());
+    let (rows, condition) = (table.rows(engine), has_key(engine, table, key));
+    Some(format!(
+        "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {table_id} \
+         AND key_hash = (SELECT {hash} FROM {rows} t WHERE {condition} LIMIT 1)"
+    ))
+}

@@ -1,0 +1,120 @@
+//! Recognizes violations of constraints, suspends foreign keys, and stores the rows that wait for a
+//! unique value.
+
+use highwater_connector::{ConnectorError, Retry, TopicPartition};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use sha2::{Digest as _, Sha256};
+
+use super::Target;
+use super::checkpoint::TABLES;
+use crate::error::{Result, code, stop};
+use crate::sql::literal;
+use crate::types::Engine;
+
+/// The message for MySQL's error 1242, which the guard of an upsert raises.
+pub(super) const OTHER_ROW: &str =
+    "another row has the same value in a unique index, or a key that its collation treats as equal";
+
+/// The size of the parts in which waiting rows are stored. MySQL's `text` holds 65,535 bytes.
+const PART_BYTES: usize = 60_000;
+
+/// A kind of constraint that a record can violate only because of the order of changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Violation {
+    /// A unique index or an exclusion constraint.
+    Unique,
+    ForeignKey,
+}
+
+impl Violation {
+    /// Returns the violation that an error of the target reports, if any.
+    pub(crate) fn of(error: &ConnectorError) -> Option<Self> {
+        let reported = error.what.strip_prefix("the target reported ");
+        match reported.and_then(|reported| reported.split([' ', ':']).nth(1)) {
+            Some("23505" | "23P01" | "1062") => Some(Self::Unique),
+            Some("23503" | "23001" | "1216" | "1217" | "1451" | "1452") => Some(Self::ForeignKey),
+            _ => (error.what == OTHER_ROW).then_some(Self::Unique),
+        }
+    }
+}
+
+/// Returns the part of a row's name in `highwater_tables` that identifies a topic partition.
+fn partition_id(partition: &TopicPartition) -> String {
+    base16ct::lower::encode_string(&Sha256::digest(partition.to_string())[..16])
+}
+
+impl Target {
+    /// Suspends foreign keys in the open transaction, and in PostgreSQL also triggers. Returns false
+    /// if the user lacks the privilege.
+    pub(crate) async fn suspend_foreign_keys(&mut self) -> Result<bool> {
+        if self.engine() == Engine::MySql {
+            return self.execute("SET foreign_key_checks = 0").await.map(|_| true);
+        }
+        let set = "SAVEPOINT keys; SET LOCAL session_replication_role = replica; RELEASE keys";
+        match self.execute(set).await {
+            Err(error) if error.retry == Retry::Never => {
+                self.execute("ROLLBACK TO keys; RELEASE keys").await.map(|_| false)
+            }
+            set => set.map(|_| true),
+        }
+    }
+
+    /// Ends the effect of [`Self::suspend_foreign_keys`].
+    pub(crate) async fn resume_foreign_keys(&mut self) -> Result<()> {
+        let sql = match self.engine() {
+            Engine::Postgres => "SET LOCAL session_replication_role = DEFAULT",
+            Engine::MySql => "SET foreign_key_checks = 1",
+        };
+        self.execute(sql).await.map(drop)
+    }
+
+    fn named_like(&self, pattern: &str) -> String {
+        let connector = literal(&self.connector);
+        format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{pattern}'")
+    }
+
+    /// Reads the time and the rows that [`Self::store_waiting_rows`] stored.
+    pub(crate) async fn waiting_rows<T: DeserializeOwned>(
+        &mut self,
+        partition: &TopicPartition,
+    ) -> Result<(i64, Vec<T>)> {
+        let id = partition_id(partition);
+        let [time, parts] = [format!("@{id}"), format!("!{id}.%")].map(|it| self.named_like(&it));
+        let time = self.query(&format!("SELECT source_name {time}")).await?.concat().concat();
+        let sql = format!("SELECT source_name {parts} ORDER BY target_table");
+        let rows = match self.query(&sql).await?.concat().concat() {
+            json if json.is_empty() => Vec::new(),
+            json => serde_json::from_str(&json).map_err(|_| {
+                let what = format!("the waiting rows in {TABLES} are not readable");
+                let remedy = format!("run DELETE {parts}; then request a snapshot of all tables");
+                stop(code::TABLE, what, remedy)
+            })?,
+        };
+        Ok((time.parse().unwrap_or(0), rows))
+    }
+
+    /// Replaces a partition's waiting rows, and the time of its last snapshot record. The rows of
+    /// `highwater_tables` whose names begin with `!` exist only while rows wait.
+    pub(crate) async fn store_waiting_rows<T: Serialize + Sync>(
+        &mut self,
+        partition: &TopicPartition,
+        horizon_us: i64,
+        rows: &[T],
+    ) -> Result<()> {
+        let id = partition_id(partition);
+        self.store_row(&format!("'@{id}'"), &horizon_us.to_string()).await?;
+        self.execute(format!("DELETE {}", self.named_like(&format!("!{id}.%")))).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let json = serde_json::to_string(rows).unwrap_or_default();
+        let (mut rest, mut number) = (json.as_str(), 0);
+        while !rest.is_empty() {
+            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
+            self.store_row(&format!("'!{id}.{number:06}'"), part).await?;
+            (rest, number) = (tail, number + 1);
+        }
+        Ok(())
+    }
+}

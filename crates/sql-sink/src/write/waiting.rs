@@ -1,0 +1,403 @@
+//! Postpones rows that violate a unique index only until other rows have changed.
+//!
+//! A source can check an index at the end of a statement or transaction, and a snapshot's rows can
+//! be newer than the changes that follow them. So a row that violates an index is taken out of its
+//! table, which frees its old values, and waits. Later changes of the row apply to the waiting
+//! copy. It is inserted again when a source transaction ends.
+//!
+//! A row that still violates the index is a bad record, unless a snapshot can explain that. In that
+//! case the row is stored in the target, in the same transaction as the checkpoint.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use highwater_connector::{ConnectorError, Retry, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::Entry;
+use super::apply::Applier;
+use crate::error::{Result, bad_record};
+use crate::record::{Action, Row, TableName};
+use crate::sql::whole_row::{self, Values};
+use crate::sql::{Binding, Dialect as _, Marker, Statement, Table, steps};
+use crate::target::{Cleanup, CopyEvent, CopyName, Violation};
+use crate::types::SqlType;
+
+/// The maximum size of the values of all waiting rows, in bytes.
+const MAX_BYTES: usize = 64 << 20;
+
+/// The bytes that each waiting value is assumed to need beside its text.
+const VALUE_OVERHEAD: usize = 64;
+
+/// While a snapshot explains the violations, retries take at most one part in this many of the time.
+const RETRY_SHARE: u32 = 10;
+
+const SAVE: &str = "SAVEPOINT waiting";
+const UNDO: &str = "ROLLBACK TO SAVEPOINT waiting";
+const RELEASE: &str = "RELEASE SAVEPOINT waiting";
+
+/// The identity of a waiting row.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct RowId {
+    /// The name under which the table's snapshots are tracked.
+    copy: TableName,
+    /// The key, or all values of a row without a key.
+    key: Values,
+}
+
+impl RowId {
+    fn of(binding: &Binding, row: &Row) -> Self {
+        let key = match &binding.shape.key[..] {
+            [] => binding.values(row, 0..row.len()),
+            key => binding.values(row, key.iter().copied()),
+        };
+        Self { copy: binding.shape.copy_name().table, key }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct WaitingRow {
+    table: TableName,
+    source: Option<String>,
+    /// The table's marker and column names, which show whether the values still belong to it.
+    marker: Marker,
+    columns: Vec<String>,
+    values: Values,
+    /// The version that was taken out of the table. It is restored if the record is skipped.
+    previous: Option<Values>,
+    /// The id of the table's hashes in `highwater_snapshot_keys`, if the table has a key.
+    snapshot_id: Option<i64>,
+    /// The offset of the row's last change.
+    offset: i64,
+    /// The row's last change, unless the row was read from the target.
+    #[serde(skip)]
+    entry: Option<Entry>,
+}
+
+impl WaitingRow {
+    fn bytes(&self) -> usize {
+        let values = self.values.values().chain(self.previous.iter().flat_map(Values::values));
+        values.map(|value| value.as_ref().map_or(0, String::len) + VALUE_OVERHEAD).sum()
+    }
+
+    fn belongs_to(&self, table: &Table) -> bool {
+        self.marker.is_same(&table.marker) != Some(false)
+            && self.columns.iter().eq(table.columns.iter().map(|column| &column.name))
+    }
+}
+
+/// The waiting rows of one topic partition.
+pub(super) struct Waiting {
+    partition: TopicPartition,
+    rows: BTreeMap<RowId, WaitingRow>,
+    bytes: usize,
+    /// The time of the last snapshot record of a table with a secondary unique index, in
+    /// microseconds. A change that was committed before it may be older than the target's rows.
+    horizon_us: i64,
+    /// The commit time of the last streamed change since the last snapshot record, in microseconds.
+    streamed_us: i64,
+    /// Whether the state differs from the one that is stored in the target.
+    is_changed: bool,
+    /// Whether the state must be read from the target, as at the start and after a rollback.
+    pub(super) is_outdated: bool,
+    next_retry: Instant,
+}
+
+impl Waiting {
+    pub(super) fn new(partition: TopicPartition) -> Self {
+        Self {
+            partition,
+            rows: BTreeMap::new(),
+            bytes: 0,
+            horizon_us: 0,
+            streamed_us: 0,
+            is_changed: false,
+            is_outdated: true,
+            next_retry: Instant::now(),
+        }
+    }
+
+    /// Returns the number of waiting rows, and the table of the first one.
+    pub(super) fn summary(&self) -> Option<(u64, String)> {
+        Some((self.rows.len() as u64, self.rows.values().next()?.table.to_string()))
+    }
+
+    fn add(&mut self, id: RowId, row: WaitingRow) {
+        self.take(&id);
+        (self.bytes, self.is_changed) = (self.bytes + row.bytes(), true);
+        self.rows.insert(id, row);
+    }
+
+    fn take(&mut self, id: &RowId) -> Option<WaitingRow> {
+        let row = self.rows.remove(id)?;
+        (self.bytes, self.is_changed) = (self.bytes - row.bytes(), true);
+        Some(row)
+    }
+
+    /// Discards the waiting rows of a table that is truncated, or whose snapshot begins.
+    pub(super) fn discard(&mut self, binding: &Binding) {
+        let copy = binding.shape.copy_name().table;
+        let ids: Vec<_> = self.rows.keys().filter(|id| id.copy == copy).cloned().collect();
+        ids.iter().for_each(|id| drop(self.take(id)));
+    }
+
+    /// Returns true if an entry changes a waiting row, so that it must be applied alone.
+    pub(super) fn is_changed_by(&self, entry: &Entry) -> bool {
+        let change = entry.action().filter(|_| !self.rows.is_empty());
+        let Some((binding, action)) = change else { return false };
+        let new = action.row().filter(|_| !binding.shape.key.is_empty());
+        let mut rows = old_row(binding, action).into_iter().chain(new);
+        rows.any(|row| self.rows.contains_key(&RowId::of(binding, row)))
+    }
+
+    /// Applies an entry to the waiting rows. Returns false if it must also be applied to its table.
+    pub(super) fn absorb(&mut self, entry: &Entry) -> bool {
+        let Some((binding, action)) = entry.action() else { return false };
+        let (has_key, Some(new)) = (!binding.shape.key.is_empty(), action.row()) else {
+            return false;
+        };
+        let old = old_row(binding, action).and_then(|old| self.take(&RowId::of(binding, old)));
+        let Some(mut row) = old else {
+            // The change moves another row to the key of a waiting row, which is therefore stale.
+            self.take(&RowId::of(binding, new));
+            return false;
+        };
+        if matches!(action, Action::Delete(_)) {
+            return !has_key;
+        }
+        row.values.extend(binding.values(new, 0..new.len()));
+        let row = WaitingRow { offset: entry.record.offset, entry: Some(entry.clone()), ..row };
+        self.add(RowId::of(binding, new), row);
+        true
+    }
+
+    /// Notes the times of snapshot records and streamed changes.
+    fn observe(&mut self, batch: &[Entry]) {
+        for entry in batch {
+            let Some((binding, action)) = entry.action() else { continue };
+            let committed = entry.hw.as_ref().and_then(|hw| hw.commit_time_us);
+            if !entry.is_from_snapshot() {
+                self.streamed_us = committed.unwrap_or(i64::MAX);
+            } else if binding.table.unique_count > usize::from(binding.has_unique_key) {
+                let appended = entry.record.timestamp.saturating_mul(1_000);
+                self.horizon_us = appended.max(committed.unwrap_or(0));
+                self.streamed_us = 0;
+                self.is_changed |= *action == Action::SnapshotEnd;
+            }
+        }
+    }
+}
+
+/// Returns the row by which a change finds an existing row.
+fn old_row<'a>(binding: &Binding, action: &'a Action) -> Option<&'a Row> {
+    match action {
+        Action::Update { before: Some(old), .. } | Action::Delete(old) => Some(old),
+        _ => action.row().filter(|_| !binding.shape.key.is_empty()),
+    }
+}
+
+/// Returns true if a row that was found by `key` has exactly that key. A collation can also find
+/// the row of another source key, which must not be replaced.
+fn has_exact_key(table: &Table, row: &Values, key: &Values) -> bool {
+    table.columns.iter().filter(|column| matches!(column.kind, SqlType::Text(_))).all(|column| {
+        let is_padded = ["char(", "character("].iter().any(|it| column.declared.starts_with(it));
+        let text = |values: &Values| {
+            let text = values.get(&column.name)?.as_deref()?;
+            Some(if is_padded { text.trim_end_matches(' ') } else { text }.to_owned())
+        };
+        text(key).is_none_or(|wanted| text(row) == Some(wanted))
+    })
+}
+
+impl Applier {
+    /// Reads the waiting rows from the target, at the start and after a rollback.
+    pub(super) async fn load_waiting(&mut self) -> Result<()> {
+        let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.is_outdated) else {
+            return Ok(());
+        };
+        let (horizon_us, rows): (i64, Vec<(RowId, WaitingRow)>) =
+            self.target.waiting_rows(&waiting.partition).await?;
+        *waiting = Waiting { horizon_us, ..Waiting::new(waiting.partition.clone()) };
+        rows.into_iter().for_each(|(id, row)| waiting.add(id, row));
+        (waiting.is_changed, waiting.is_outdated) = (false, false);
+        Ok(())
+    }
+
+    /// Stores the waiting rows in the open transaction, if they have changed.
+    pub(super) async fn store_waiting(&mut self) -> Result<()> {
+        let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.is_changed) else {
+            return Ok(());
+        };
+        waiting.is_changed = false;
+        let rows: Vec<_> = waiting.rows.iter().collect();
+        self.target.store_waiting_rows(&waiting.partition, waiting.horizon_us, &rows).await
+    }
+
+    /// Takes the row of an entry that violates a unique index out of its table, and lets its new
+    /// version wait. Returns false, and changes nothing, if the row cannot wait.
+    pub(super) async fn postpone(&mut self, entry: &Entry) -> Result<bool> {
+        let (Some(waiting), Some((binding, action))) = (&self.waiting, entry.action()) else {
+            return Ok(false);
+        };
+        let Some(new) = action.row().filter(|_| !matches!(action, Action::Delete(_))) else {
+            return Ok(false);
+        };
+        let (id, has_key) = (RowId::of(binding, new), !binding.shape.key.is_empty());
+        let is_partial = binding.values(new, binding.written()).len() < binding.written().count();
+        if waiting.bytes > MAX_BYTES
+            || binding.list.is_some()
+            || waiting.rows.contains_key(&id)
+            || !has_key && (is_partial || binding.has_own_columns())
+        {
+            return Ok(false);
+        }
+        let old = old_row(binding, action);
+        let mut previous = old.filter(|_| !has_key).map(|old| binding.values(old, 0..old.len()));
+        let keys = old.map(|old| RowId::of(binding, old).key).into_iter().chain([id.key.clone()]);
+        let mut keys: Vec<_> = keys.filter(|_| has_key).collect();
+        keys.dedup();
+        for key in &keys {
+            let sql = whole_row::select(self.settings.engine(), &binding.table, key);
+            for fields in self.target.query(&sql).await? {
+                let found = whole_row::parse(&binding.table, &fields);
+                if !keys.iter().any(|key| has_exact_key(&binding.table, &found, key)) {
+                    return Ok(false);
+                }
+                previous.get_or_insert(found);
+            }
+        }
+        let removed = old.into_iter().chain(has_key.then_some(new));
+        if previous.is_some() && !self.take_out(binding, removed.collect()).await? {
+            return Ok(false);
+        }
+        if previous.is_none() && is_partial {
+            self.counts.incomplete += 1;
+            self.target.note(&binding.shape, CopyEvent::MissedChange).await?;
+        }
+        let mut values = previous.clone().unwrap_or_default();
+        values.extend(binding.values(new, 0..new.len()));
+        let row = WaitingRow {
+            table: binding.table.name.clone(),
+            source: binding.shape.copy_name().source,
+            marker: binding.table.marker.clone(),
+            columns: binding.table.columns.iter().map(|column| column.name.clone()).collect(),
+            values,
+            previous,
+            snapshot_id: self.snapshot_keys(binding).filter(|_| has_key).map(|keys| keys.table_id),
+            offset: entry.record.offset,
+            entry: Some(entry.clone()),
+        };
+        if let Some(waiting) = &mut self.waiting {
+            waiting.add(id, row);
+        }
+        self.counts.rows += 1;
+        Ok(true)
+    }
+
+    /// Deletes rows without changing any other table. Returns false if the target does not allow that.
+    async fn take_out(&mut self, binding: &Binding, rows: Vec<&Row>) -> Result<bool> {
+        let deletes: Vec<_> = rows.into_iter().cloned().map(Action::Delete).collect();
+        let steps = steps(deletes.iter().map(|delete| (binding, delete)));
+        let engine = self.settings.engine();
+        let statements: Vec<_> = steps.iter().flat_map(|it| engine.statements(it, None)).collect();
+        let cleanup = Cleanup { tables: &[binding], statements: &statements, empties: false };
+        // The row returns, so the target's actions must not run even if a clean-up may cascade.
+        let mut settings = Arc::clone(&self.settings);
+        if settings.cleanup_cascades {
+            Arc::make_mut(&mut settings).cleanup_cascades = false;
+        }
+        self.target.execute(SAVE).await?;
+        let is_suspended = binding.table.is_linked && self.suspend_foreign_keys().await?;
+        let is_removed = match self.target.clean_up(&settings, &cleanup).await {
+            Err(error) if error.retry == Retry::Never => self.target.execute(UNDO).await.is_err(),
+            removed => removed.map(|_| true)?,
+        };
+        if is_suspended {
+            self.target.resume_foreign_keys().await?;
+        }
+        self.target.execute(RELEASE).await.map(|_| is_removed)
+    }
+
+    /// Inserts the waiting rows again, if the batch ends a source transaction. On failure, returns
+    /// the index of the entry that failed, with the error.
+    pub(super) async fn settle(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
+        let Some(waiting) = &mut self.waiting else { return Ok(()) };
+        waiting.observe(batch);
+        let (started, is_past) = (Instant::now(), waiting.streamed_us > waiting.horizon_us);
+        let is_due = waiting.is_changed || is_past || started >= waiting.next_retry;
+        if !is_due || batch.last().is_some_and(|entry| !entry.is_boundary) {
+            return Ok(());
+        }
+        let mut rows: Vec<_> =
+            waiting.rows.iter().map(|(id, it)| (it.offset, id.clone())).collect();
+        rows.sort();
+        let mut tables = HashMap::new();
+        for (offset, id) in rows {
+            let at = batch.iter().position(|entry| entry.record.offset >= offset).unwrap_or(0);
+            self.retry(&id, is_past, &mut tables).await.map_err(|error| (at, error))?;
+        }
+        if let Some(waiting) = &mut self.waiting {
+            waiting.next_retry = started + started.elapsed() * RETRY_SHARE;
+        }
+        Ok(())
+    }
+
+    /// Tries to insert one waiting row. `is_past` is true if the stream is newer than all snapshot
+    /// rows. `tables` caches the descriptions of tables.
+    async fn retry(
+        &mut self,
+        id: &RowId,
+        is_past: bool,
+        tables: &mut HashMap<TableName, Option<Table>>,
+    ) -> Result<()> {
+        let Some(waiting) = &mut self.waiting else { return Ok(()) };
+        let (was_changed, partition) = (waiting.is_changed, waiting.partition.clone());
+        let Some(row) = waiting.take(id) else { return Ok(()) };
+        if !tables.contains_key(&row.table) {
+            tables.insert(row.table.clone(), self.target.describe(&row.table).await?);
+        }
+        let name = CopyName { table: id.copy.clone(), source: row.source.clone() };
+        let table = tables.get(&row.table).and_then(Option::as_ref);
+        let Some(table) = table.filter(|table| row.belongs_to(table)) else {
+            // After a schema change, only a snapshot can supply the row.
+            return self.target.note_named(name, CopyEvent::Unfilled).await;
+        };
+        let engine = self.settings.engine();
+        let kept = row.snapshot_id.and_then(|it| whole_row::keep(engine, table, &id.key, it));
+        let statements = [whole_row::insert(engine, table, &row.values)].into_iter().chain(kept);
+        let Some(error) = self.try_to_insert(statements.collect()).await? else { return Ok(()) };
+        if Violation::of(&error) == Some(Violation::Unique)
+            && (!is_past || self.target.copy_state(&id.copy).await?.has_snapshot())
+        {
+            if let Some(waiting) = &mut self.waiting {
+                waiting.add(id.clone(), row);
+                waiting.is_changed = was_changed;
+            }
+            return Ok(());
+        }
+        let entry = row.entry.unwrap_or_else(|| Entry::boundary(partition, row.offset + 1));
+        let error = match entry.change {
+            Some(_) => error,
+            None => bad_record(format!("in table {}, {}", row.table, error.what)),
+        };
+        self.reject(&entry, error).await?;
+        let restored = row.previous.map(|previous| whole_row::insert(engine, table, &previous));
+        if self.try_to_insert(restored.into_iter().collect()).await?.is_some() {
+            self.target.note_named(name, CopyEvent::MissedChange).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs statements, or none of them. Returns the target's error if it rejects one.
+    async fn try_to_insert(&mut self, statements: Vec<String>) -> Result<Option<ConnectorError>> {
+        let all = [SAVE.to_owned()].into_iter().chain(statements).chain([RELEASE.to_owned()]);
+        match self.target.run(&all.map(Statement::from).collect::<Vec<_>>()).await {
+            Err(error) if error.retry == Retry::Never => {
+                let undo = [UNDO, RELEASE].map(|sql| sql.to_owned().into());
+                self.target.run(&undo).await.map(|_| Some(error))
+            }
+            inserted => inserted.map(|_| None),
+        }
+    }
+}
