@@ -78,6 +78,17 @@ class Cascades(Pipeline):
         self.assertEqual(self.copy("SELECT id FROM d ORDER BY 1"), ["3", "4"])
         self.verify()
 
+    def test_an_action_leaves_automatic_timestamps_unchanged(self) -> None:
+        tables = """CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1), (2);
+            CREATE TABLE c (id int PRIMARY KEY, p int, changed datetime ON UPDATE CURRENT_TIMESTAMP,
+                FOREIGN KEY (p) REFERENCES p (id) ON DELETE SET NULL ON UPDATE CASCADE);
+            INSERT INTO c SELECT id, id, '2001-02-03' FROM p"""
+        self.start("mysql mysql", tables, "--schema full")
+        self.assertIn("UPDATE", self.copy("SHOW CREATE TABLE c"))
+        self.catch_up("DELETE FROM p WHERE id = 1; UPDATE p SET id = 3")
+        self.assertEqual(self.copy("SELECT DISTINCT year(changed) FROM c"), ["2001"])
+        self.verify()
+
     def test_soft_deletes_mark_the_descendants(self) -> None:
         self.start("mysql postgres", FAMILY, "--sink-set write.mode=soft_delete")
         self.catch_up("DELETE FROM tree WHERE id = 1")

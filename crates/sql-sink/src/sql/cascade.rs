@@ -1,5 +1,6 @@
 //! Writes the statements that repeat a source's foreign key action on a child table.
 
+use super::whole_row::Values;
 use super::{Column, Table, join, typed_literal};
 use crate::record::DELETED;
 use crate::types::{Engine, SqlType};
@@ -22,8 +23,9 @@ impl ChildRows<'_> {
         let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
         match self.is_soft {
             true => format!(
-                "UPDATE {rows} SET {} = TRUE WHERE {condition}",
-                self.engine.quoted(DELETED)
+                "UPDATE {rows} SET {} = TRUE{} WHERE {condition}",
+                self.engine.quoted(DELETED),
+                self.kept_times()
             ),
             false => format!("DELETE FROM {rows} WHERE {condition}"),
         }
@@ -36,7 +38,31 @@ impl ChildRows<'_> {
             format!("{} = {}", self.quoted(column), value.as_deref().unwrap_or("NULL"))
         });
         let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
-        format!("UPDATE {rows} SET {assignments} WHERE {condition}")
+        format!("UPDATE {rows} SET {assignments}{} WHERE {condition}", self.kept_times())
+    }
+
+    /// Returns the assignments that stop MySQL from updating `ON UPDATE CURRENT_TIMESTAMP` columns,
+    /// each with a leading comma. A foreign key action leaves such columns unchanged.
+    fn kept_times(&self) -> String {
+        let is_automatic = |column: &&Column| {
+            self.engine == Engine::MySql
+                && !column.is_generated
+                && column.detail.contains(" ON UPDATE ")
+                && !self.columns.contains(column)
+        };
+        let automatic = self.table.columns.iter().filter(is_automatic);
+        join(automatic, "", |column| format!(", {0} = {0}", self.quoted(column)))
+    }
+
+    /// Returns true if a row with these values may refer to one of `parents`. Only integers are
+    /// compared, because other values can be equal although their texts differ.
+    pub(crate) fn may_refer(&self, row: &Values, parents: &[KeyValues]) -> bool {
+        let may_equal = |(column, wanted): (&&Column, &String)| match row.get(&column.name) {
+            Some(Some(value)) => value == wanted || !matches!(column.kind, SqlType::Integer(_)),
+            Some(None) => false,
+            None => true,
+        };
+        parents.iter().any(|parent| self.columns.iter().zip(parent).all(may_equal))
     }
 
     /// Returns the query for up to `limit` distinct values of the columns `wanted` in the rows that

@@ -38,6 +38,8 @@ enum Snapshot {
     /// it.
     AwaitingTable,
     Running,
+    /// The snapshot is running, but rows that it has delivered have missed a foreign key action.
+    Outdated,
 }
 
 /// An event that affects whether a target table is known to match its source table.
@@ -56,6 +58,9 @@ pub(crate) enum CopyEvent {
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
     MissedChange,
+    /// A foreign key action could not be repeated. A running snapshot does not repair that, because
+    /// it may have passed the rows.
+    MissedAction,
     Unfilled,
     /// The target table no longer lacks values, because the source has dropped all the columns
     /// whose values were missing.
@@ -108,13 +113,17 @@ impl CopyState {
                     Some(if has_table { Snapshot::Running } else { Snapshot::AwaitingTable });
             }
             CopyEvent::SnapshotEnd => {
-                if self.snapshot.take().is_some() {
+                if self.snapshot.take().is_some_and(|ended| ended != Snapshot::Outdated) {
                     self.defect = None;
                 }
             }
             CopyEvent::Skipped => self.snapshot = None,
             // A running snapshot still reads the row that such a change did not find.
             CopyEvent::MissedChange => self.defect = self.defect.max(Some(Defect::MissedChanges)),
+            CopyEvent::MissedAction => {
+                self.defect = self.defect.max(Some(Defect::MissedChanges));
+                self.snapshot = self.snapshot.and(Some(Snapshot::Outdated));
+            }
             CopyEvent::Unfilled => {
                 self.defect = self.defect.max(Some(Defect::Unfilled));
                 self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
@@ -259,6 +268,7 @@ mod tests {
             &[begin, Missing, Created, SnapshotEnd],
             &[Missing, early, Created, Missing, Created, SnapshotEnd],
             &[Missing, Created, begin, Skipped, SnapshotEnd],
+            &[Missing, Created, begin, CopyEvent::MissedAction, SnapshotEnd],
         ] {
             assert_eq!(defect(events), Some(Defect::Dropped), "{events:?}");
         }

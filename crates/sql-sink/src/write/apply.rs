@@ -10,6 +10,7 @@ use highwater_connector::{
 };
 
 use super::Entry;
+use super::cascade::are_alike;
 use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::merging::name_partition;
@@ -207,7 +208,8 @@ impl Applier {
     /// Applies a batch in the open transaction. On failure, returns the index of the entry that
     /// failed, with the error.
     pub(super) async fn apply(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
-        let groups = batch.chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone);
+        let groups =
+            batch.chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone && are_alike(a, b));
         let ends =
             groups.scan(0, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
         let mut ranges: Vec<_> = ends.collect();

@@ -98,7 +98,7 @@ struct Plan {
 
 /// Returns true if two consecutive entries can be written together. That holds for entries without
 /// foreign key actions, and for deletes from one table.
-fn are_alike(first: &Entry, second: &Entry) -> bool {
+pub(super) fn are_alike(first: &Entry, second: &Entry) -> bool {
     match (&first.parent_change, &second.parent_change) {
         (Some(first), Some(second)) => {
             Arc::ptr_eq(&first.cascades, &second.cascades)
@@ -164,15 +164,15 @@ fn first_effects(
 }
 
 impl Applier {
-    /// Applies row changes and their foreign key actions. If a record is rejected, the transaction is
-    /// left as it was before the call.
+    /// Applies row changes and their foreign key actions. The entries must satisfy [`are_alike`]. If a
+    /// record is rejected, the transaction is left as it was before the call.
     pub(super) async fn write_with_actions(&mut self, entries: &[Entry]) -> Result<()> {
-        if entries.iter().all(|entry| entry.parent_change.is_none()) {
+        let Some(first) = entries.first().and_then(|entry| entry.parent_change.as_deref()) else {
             return self.write_rows(entries).await;
-        }
+        };
         let counts = self.counts;
         self.target.execute("SAVEPOINT actions").await?;
-        let outcome = Box::pin(self.write_groups(entries)).await;
+        let outcome = Box::pin(self.write_parents(entries, first)).await;
         match &outcome {
             Err(error) if error.retry != Retry::Never => return outcome,
             Err(_) => {
@@ -184,30 +184,23 @@ impl Applier {
         self.target.execute("RELEASE SAVEPOINT actions").await.and(outcome)
     }
 
-    async fn write_groups(&mut self, entries: &[Entry]) -> Result<()> {
-        for group in entries.chunk_by(are_alike) {
-            let Some(first) = group[0].parent_change.as_deref() else {
-                self.write_rows(group).await?;
-                continue;
-            };
-            let mut plan = self.plan_actions(group, first).await?;
-            // This order satisfies foreign keys of the target that have no actions of their own.
-            if first.new.is_none() {
-                plan.statements.reverse();
-                self.run_actions(&plan.statements).await?;
-                self.write_rows(group).await?;
-            } else {
-                self.write_rows(group).await?;
-                self.run_actions(&plan.statements).await?;
-            }
-            for (key, sql) in plan.near_matches {
-                if !plan.failed.contains(&key) && !self.target.query(&sql).await?.is_empty() {
-                    plan.failed.insert(key);
-                }
-            }
-            self.report_children(first, plan.failed).await?;
+    async fn write_parents(&mut self, group: &[Entry], first: &ParentChange) -> Result<()> {
+        let mut plan = self.plan_actions(group, first).await?;
+        // This order satisfies foreign keys of the target that have no actions of their own.
+        if first.new.is_none() {
+            plan.statements.reverse();
+            self.run_actions(&plan.statements).await?;
+            self.write_rows(group).await?;
+        } else {
+            self.write_rows(group).await?;
+            self.run_actions(&plan.statements).await?;
         }
-        Ok(())
+        for (key, sql) in plan.near_matches {
+            if !plan.failed.contains(&key) && !self.target.query(&sql).await?.is_empty() {
+                plan.failed.insert(key);
+            }
+        }
+        self.report_children(first, plan.failed).await
     }
 
     async fn run_actions(&mut self, statements: &[Statement<'_>]) -> Result<()> {
@@ -240,6 +233,10 @@ impl Applier {
                 plan.failed.insert(effect.key);
                 continue;
             };
+            // No statement reaches a row that waits outside its table.
+            if self.waiting.as_ref().is_some_and(|all| all.may_refer(&rows, &effect.parents)) {
+                plan.failed.insert(effect.key);
+            }
             for parents in effect.parents.chunks(PARENTS_PER_STATEMENT) {
                 let sql = match &effect.values {
                     Some(values) => rows.set(parents, values),
@@ -301,7 +298,7 @@ impl Applier {
             if let Some(child) = child.filter(|child| {
                 change.is_trail || !(child.table.is_linked && self.settings.checks_foreign_keys)
             }) {
-                self.target.note_named(child.name, CopyEvent::MissedChange).await?;
+                self.target.note_named(child.name, CopyEvent::MissedAction).await?;
             }
         }
         Ok(())

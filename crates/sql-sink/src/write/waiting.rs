@@ -20,7 +20,7 @@ use super::apply::Applier;
 use crate::error::{Result, bad_record};
 use crate::record::{Action, Row, TableName};
 use crate::sql::whole_row::{self, Values};
-use crate::sql::{Binding, Dialect as _, Marker, Statement, Table, steps};
+use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
 use crate::target::{Cleanup, CopyEvent, CopyName, Violation};
 use crate::types::SqlType;
 
@@ -140,6 +140,12 @@ impl Waiting {
         let copy = binding.shape.copy_name().table;
         let ids: Vec<_> = self.rows.keys().filter(|id| id.copy == copy).cloned().collect();
         ids.iter().for_each(|id| drop(self.take(id)));
+    }
+
+    /// Returns true if a waiting row of a foreign key's child table may refer to one of `parents`.
+    pub(super) fn may_refer(&self, child: &ChildRows<'_>, parents: &[KeyValues]) -> bool {
+        let mut rows = self.rows.values().filter(|row| row.table == child.table.name);
+        rows.any(|row| child.may_refer(&row.values, parents))
     }
 
     /// Returns true if an entry changes a waiting row, so that it must be applied alone.
