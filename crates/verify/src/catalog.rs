@@ -1,6 +1,6 @@
 //! Lists tables, and reads their columns and keys.
 
-use crate::column::{Column, Kind};
+use crate::column::{Column, Digits, Kind};
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
 const POSTGRES_TABLES: &str = "\
@@ -180,6 +180,10 @@ impl Database {
             collation: String::new(),
             is_nullable: text(row, 3) != "t",
             is_generated: text(row, 4) == "t",
+            type_name: text(row, 1).to_owned(),
+            digits: Digits::of_postgres(text(row, 1), text(row, 2)),
+            expression: None,
+            converted: None,
         };
         let columns = self.rows(&sql).await?.iter().map(column).collect();
         let sql = format!(
@@ -207,6 +211,10 @@ impl Database {
             collation: text(row, 2).to_owned(),
             is_nullable: text(row, 3) != "NO",
             is_generated: false,
+            type_name: text(row, 1).split(['(', ' ']).next().unwrap_or_default().to_owned(),
+            digits: Digits::of_mysql(text(row, 1)),
+            expression: None,
+            converted: None,
         };
         let columns = self.rows(&format!("SHOW FULL COLUMNS FROM {from}")).await?;
         let indexes = self.rows(&format!("SHOW INDEX FROM {from} WHERE Non_unique = 0")).await?;

@@ -88,6 +88,31 @@ impl Kind {
     }
 }
 
+/// The precision and the scale of a decimal type.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Digits {
+    pub(crate) precision: usize,
+    pub(crate) scale: usize,
+}
+
+impl Digits {
+    /// Reads the type modifier of `numeric`. Returns `None` for an unbounded type, or a scale outside
+    /// the precision.
+    pub(crate) fn of_postgres(name: &str, modifier: &str) -> Option<Self> {
+        let packed =
+            modifier.parse::<usize>().ok()?.checked_sub(4).filter(|_| name == "numeric")?;
+        Some(Self { precision: packed >> 16, scale: packed & 0xFFFF })
+            .filter(|digits| digits.scale <= digits.precision)
+    }
+
+    /// Reads a type such as `decimal(10,2) unsigned`.
+    pub(crate) fn of_mysql(declared: &str) -> Option<Self> {
+        let (arguments, _) = declared.strip_prefix("decimal(")?.split_once(')')?;
+        let (precision, scale) = arguments.split_once(',')?;
+        Some(Self { precision: precision.parse().ok()?, scale: scale.parse().ok()? })
+    }
+}
+
 /// A column of one table.
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
@@ -99,12 +124,19 @@ pub(crate) struct Column {
     pub(crate) is_nullable: bool,
     /// Whether this is a generated PostgreSQL column, which logical replication usually omits.
     pub(crate) is_generated: bool,
+    /// The name of the column's built-in type, without arguments.
+    pub(crate) type_name: String,
+    pub(crate) digits: Option<Digits>,
+    /// An SQL expression that is read instead of the column.
+    pub(crate) expression: Option<String>,
+    /// The SQL expression for the compared text, if a conversion rule changes it.
+    pub(crate) converted: Option<String>,
 }
 
 impl Column {
     /// Returns the SQL reference to the column, in a statement whose table has the alias `t`.
     pub(crate) fn sql(&self) -> String {
-        format!("t.{}", self.engine.quoted(&self.name))
+        self.expression.clone().unwrap_or_else(|| format!("t.{}", self.engine.quoted(&self.name)))
     }
 
     /// Returns SQL for the value as its database prints it, in UTF-8.

@@ -10,7 +10,12 @@ use crate::form::Form;
 
 /// Returns an SQL expression for the text of `source` that `form` compares, after the rules for
 /// `target`. Returns `None` if no rule applies to these columns.
-pub(crate) fn converted(rules: Rules, form: Form, source: &Column, target: &Column) -> Option<String> {
+pub(crate) fn converted(
+    rules: Rules,
+    form: Form,
+    source: &Column,
+    target: &Column,
+) -> Option<String> {
     let engine = source.engine;
     if rules.tinyint_as_boolean && source.kind == Kind::Integer && target.kind == Kind::Boolean {
         let column = source.sql();
@@ -39,7 +44,11 @@ pub(crate) fn converted(rules: Rules, form: Form, source: &Column, target: &Colu
         if rules.long_decimals == LongDecimals::RoundOrNull {
             let (value, largest) = (compared.sql(), largest(Digits { precision, scale }));
             // PostgreSQL orders NaN after all numbers, and a numeric column can hold it.
-            let is_number = if engine == Engine::Postgres { format!(" AND {value} <> 'NaN'") } else { String::new() };
+            let is_number = if engine == Engine::Postgres {
+                format!(" AND {value} <> 'NaN'")
+            } else {
+                String::new()
+            };
             cases.push(format!("WHEN ABS({value}) > {largest}{is_number} THEN NULL"));
         }
     }
@@ -78,14 +87,19 @@ fn zero_date(rule: ZeroDates, source: &Column, target: &Column) -> Option<String
 fn infinities(rule: Infinities, source: &Column, target: &Column) -> Option<String> {
     if [source.engine, target.engine] != [Engine::Postgres, Engine::MySql]
         || rule == Infinities::Error
-        || !matches!(source.kind, Kind::Float { .. } | Kind::Decimal { .. } | Kind::Temporal { .. } | Kind::Zoned)
+        || !matches!(
+            source.kind,
+            Kind::Float { .. } | Kind::Decimal { .. } | Kind::Temporal { .. } | Kind::Zoned
+        )
     {
         return None;
     }
     let signed = |high: String| [format!("-{high}"), high];
     let bounds = match target.type_name.as_str() {
         "date" => ["1000-01-01", "9999-12-31"].map(str::to_owned),
-        "datetime" | "timestamp" => ["1000-01-01 00:00:00", "9999-12-31 23:59:59"].map(str::to_owned),
+        "datetime" | "timestamp" => {
+            ["1000-01-01 00:00:00", "9999-12-31 23:59:59"].map(str::to_owned)
+        }
         "float" => signed(format!("{:e}", f64::from(f32::MAX))),
         "double" => signed(format!("{:e}", f64::MAX)),
         "decimal" => signed(largest(target.digits?)),

@@ -50,6 +50,9 @@ impl Form {
 
     /// Returns an SQL expression that converts the column's value to the text that is compared.
     pub(crate) fn text(self, column: &Column) -> String {
+        if let Some(converted) = &column.converted {
+            return converted.clone();
+        }
         match self {
             Self::Scalar | Self::Float { .. } => column.normal(),
             Self::Padded(_) => format!("RTRIM({})", column.text()),
@@ -61,7 +64,7 @@ impl Form {
     /// without commas: a normalized value, a SHA-256 hash, or `n` for NULL.
     pub(crate) fn token(self, column: &Column) -> String {
         let token = match (self, column.engine) {
-            (Self::Scalar, _) => column.normal(),
+            (Self::Scalar, _) => self.text(column),
             (Self::Binary, Engine::Postgres) => format!("encode(sha256({}), 'hex')", column.sql()),
             (Self::Binary, engine) => sha256(engine, &column.sql()),
             (_, engine) => sha256(engine, &self.text(column)),

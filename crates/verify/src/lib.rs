@@ -21,10 +21,12 @@
 //! `database`, `catalog`, `partitions` and `read` talk to the servers, and `scan` drives the comparison. The others
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
-//! `objects` compares what the rows do not show, such as indexes and sequences.
+//! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
+//! a sink's conversion rules to the source's values.
 
 mod catalog;
 mod column;
+mod conversion;
 mod database;
 mod form;
 mod names;

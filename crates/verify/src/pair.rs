@@ -1,9 +1,12 @@
 //! Matches the columns of a source table with those of its target table, and builds the queries for
 //! each database.
 
+use highwater_database::conversion::Rules;
+
 use crate::Engine;
 use crate::catalog::Table;
 use crate::column::{Column, Kind};
+use crate::conversion::converted;
 use crate::form::{Form, sha256};
 
 /// The column with which the sink's `soft_delete` mode marks deleted rows.
@@ -39,10 +42,16 @@ pub(crate) struct Pair {
     pub(crate) ignored_columns: Vec<String>,
     /// The ignored columns that are generated in the source, and that the target lacks.
     pub(crate) missing_generated_columns: Vec<String>,
+    rules: Rules,
 }
 
 impl Pair {
-    pub(crate) fn new(source: &Table, target: &Table, is_ignored: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn new(
+        source: &Table,
+        target: &Table,
+        rules: Rules,
+        is_ignored: impl Fn(&str) -> bool,
+    ) -> Self {
         let (mut columns, mut missing_columns, mut ignored_columns) =
             ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
         let mut missing_generated_columns = Vec::new();
@@ -62,7 +71,11 @@ impl Pair {
                 Some(copy) => {
                     let form = Form::of(column.kind, copy.kind);
                     columns[0].push((column.clone(), form));
-                    columns[1].push((copy.clone(), form));
+                    // If the sink removes the padding, trailing spaces in the target are a difference.
+                    let is_trimmed = rules.trims_padding
+                        && matches!(form, Form::Padded(_))
+                        && copy.kind == Kind::Text;
+                    columns[1].push((copy.clone(), if is_trimmed { Form::Text } else { form }));
                 }
             }
         }
@@ -85,9 +98,25 @@ impl Pair {
             deleted,
         };
         let marker = deleted(target).filter(|_| deleted(source).is_none());
-        let [own, copies] = columns;
+        let [mut own, copies] = columns;
+        for (at, ((column, form), (copy, _))) in own.iter_mut().zip(&copies).enumerate() {
+            if !key.iter().flatten().any(|part| *part == at) {
+                column.converted = converted(rules, *form, column, copy);
+            }
+        }
         let sides = [side(source, own, None), side(target, copies, marker)];
-        Self { sides, missing_columns, ignored_columns, missing_generated_columns }
+        Self { sides, missing_columns, ignored_columns, missing_generated_columns, rules }
+    }
+
+    /// Hashes the value that [`Side::details`] returned for the column at a position, on either side.
+    pub(crate) fn digest(&self, at: usize, detail: Option<&str>) -> u64 {
+        let ((_, form), (copy, _)) = (&self.sides[0].columns[at], &self.sides[1].columns[at]);
+        // PostgreSQL's `json` and MariaDB's JSON store any document as it is.
+        let is_parsed =
+            copy.kind == Kind::Json && (copy.engine == Engine::MySql || copy.type_name == "jsonb");
+        let document =
+            detail.filter(|_| is_parsed).map(|text| self.rules.converted_json(text, copy.engine));
+        form.digest(document.as_deref().or(detail))
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) async fn look_up(
         let (key, rest) = fields.split_at(side.key_width().min(fields.len()));
         let (details, label) = rest.split_at(side.columns.len().min(rest.len()));
         let digests =
-            side.columns.iter().zip(details).map(|((_, form), it)| form.digest(it.as_deref()));
+            details.iter().enumerate().map(|(at, detail)| pair.digest(at, detail.as_deref()));
         let mut digests: Vec<u64> = digests.collect();
         // Sums by column would miss values that are swapped between rows with the same hash.
         if side.key.is_empty() {

@@ -2,6 +2,7 @@
 //! what the copy lacks on purpose. Used by `verify` and `cutover`.
 
 use highwater_connector::{name_pattern, qualified_name};
+use highwater_database::conversion::Rules;
 use highwater_verify::{Listed, Options, TableReport};
 use serde_json::Value;
 
@@ -92,6 +93,7 @@ impl Pipeline {
         options: &mut Options,
     ) -> Result<(), CliError> {
         options.table_format = options.table_format.take().or(table_format(&self.sink.config));
+        options.rules = Rules::read(|key| self.sink.config[key].as_str());
         let described = api.get(&own_path(&self.source.name, "/tables")).await?;
         for entry in items(&described["tables"]) {
             let hidden = items(&entry["hidden_columns"]);

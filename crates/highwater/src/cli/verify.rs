@@ -2,6 +2,7 @@
 
 use axum::http::Method;
 use highwater_connector::UrlForm;
+use highwater_database::conversion::Rules;
 use highwater_verify::{
     Cause, Database, Difference, DifferenceKind, Engine, Listed, Note, Options, Scope, TableReport,
 };
@@ -12,6 +13,7 @@ use super::args::Cli;
 use super::args::replicate::VerifyArguments;
 use super::capture::RETRY;
 use super::capture::plan::{table_lists, url_form};
+use super::connector::configs::patched;
 use super::connector::outcome::failure;
 use super::connector::status::{RESTARTING, telling};
 use super::endpoint::{Endpoint, selected};
@@ -48,6 +50,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         )
         .remedy("replace any other placeholder with its value"));
     }
+    let given = given_rules(&arguments.sink_set)?;
     let [source, target] = Endpoint::both(&arguments.urls)?;
     if let Some(connector) = &arguments.connector {
         wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
@@ -77,6 +80,8 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         None => None,
     };
     options.table_format = options.table_format.or(url_format.filter(|_| pipeline.is_none()));
+    let stored = pipeline.as_ref().map_or(&Value::Null, |pipeline| &pipeline.sink.config);
+    options.rules = Rules::read(|key| given.get(key).unwrap_or(&stored[key]).as_str());
     let names = target.target_names(&source, options.table_format.as_deref()).await?;
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
@@ -96,6 +101,25 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
         _ => verdict.outcome(pipeline.as_ref(), &all, arguments.strict),
     }
+}
+
+/// Parses `--sink-set`, which accepts only conversion rules.
+fn given_rules(settings: &[String]) -> Result<Map<String, Value>, CliError> {
+    let given = patched(settings, &[])?;
+    for (key, value) in &given {
+        let rules = Rules::read(|own| value.as_str().filter(|_| own == key));
+        let is_off = key.starts_with("convert.")
+            && ["error", "false", "keep"].iter().any(|off| value == off);
+        if rules == Rules::default() && !is_off {
+            return Err(CliError::usage(format!(
+                "--sink-set {}={} is not a conversion rule",
+                safe(key),
+                safe(plain(value))
+            ))
+            .remedy("pass one of the sink's convert.* settings, such as convert.zero.dates=null"));
+        }
+    }
+    Ok(given)
 }
 
 /// The result of comparing two databases.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use highwater_database::Fields;
+use highwater_database::conversion::Rules;
 
 use crate::pair::{Key, Pair, Selection, Side, natural};
 use crate::partitions::{self, Subject};
@@ -58,6 +59,8 @@ pub struct Options {
     pub ignored_columns: Vec<String>,
     /// The names of the only columns to compare. Empty means all columns.
     pub only_columns: Vec<String>,
+    /// The sink's conversion rules.
+    pub rules: Rules,
 }
 
 impl Default for Options {
@@ -70,6 +73,7 @@ impl Default for Options {
             table_format: None,
             ignored_columns: Vec::new(),
             only_columns: Vec::new(),
+            rules: Rules::default(),
         }
     }
 }
@@ -157,7 +161,7 @@ impl Comparison<'_> {
                 own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
             own.from = self.subjects[at].narrowed(own.from);
             let copy = target.describe(&report.target).await?;
-            let pair = copy.map(|copy| Pair::new(&own, &copy, is_ignored));
+            let pair = copy.map(|copy| Pair::new(&own, &copy, self.options.rules, is_ignored));
             let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());
             if is_whole || self.began.elapsed() >= self.options.recheck {
                 return Ok(pair);

@@ -473,7 +473,11 @@ impl Pipeline<'_> {
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
         capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
-        if has_history && is_sink_new && has_snapshot_rows(source) && !self.checked.tables.is_empty() {
+        if has_history
+            && is_sink_new
+            && has_snapshot_rows(source)
+            && !self.checked.tables.is_empty()
+        {
             self.snapshot_again(api).await.map_err(kept)?;
         }
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
@@ -518,6 +522,12 @@ impl Pipeline<'_> {
         let tables = given.or_else(|| config[TABLES].as_str().map(tables_of));
         verify.extend(tables.map(|it| format!(" --tables {}", shell_word(&it))));
         verify.extend(table_format(sink).map(|it| format!(" --table-format {}", shell_word(&it))));
+        // Without the server, verify cannot ask for the rules. It ignores padding by default.
+        let is_rule = |key: &str| key.starts_with("convert.") && key != "convert.char.padding";
+        let rules = sink.as_object().into_iter().flatten().filter(|(key, _)| is_rule(key));
+        verify.extend(rules.map(|(key, value)| {
+            format!(" --sink-set {}", shell_word(&format!("{key}={}", output::plain(value))))
+        }));
         let facts = [
             ("Status", format!("highwater status{}", capture::url_flag(api))),
             ("Verify", verify),
