@@ -95,7 +95,7 @@ impl Marker {
 /// Fails if a cut-over has stopped the sink, because its target may be a live database.
 pub(crate) async fn refuse_resumption(target: &mut Database, sink: &str) -> Result<(), CliError> {
     let is_final = |marker: &Marker| {
-        marker.sink == sink && matches!(marker.phase, Phase::Stopped | Phase::Done)
+        marker.sink == sink && (Phase::Stopped..=Phase::Removing).contains(&marker.phase)
     };
     if !Marker::read_all(target).await?.iter().any(is_final) {
         return Ok(());
