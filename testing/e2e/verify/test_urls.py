@@ -62,7 +62,7 @@ class Forms(UrlTest):
         closed.bind(("127.0.0.1", 0))
         hosts = f"127.0.0.1:{closed.getsockname()[1]},127.0.0.1:{port}"
         for url in [
-            f"user = {name} password = '{quoted}' keepalives=1",
+            f"user = {name} password = '{quoted}' keepalives=1 tcp_user_timeout=60000",
             f"postgresql://{name}@",
             "service=shop",
             f"postgres://{name}@{hosts}/{name}?target_session_attrs=read-write",
@@ -104,6 +104,8 @@ class Forms(UrlTest):
             ("jdbc:mysql://h/d?user=u&password=s3cret&useSSL=true&requireSSL=false", "ssl.mode", "required"),
             ('mysql://u@h/d?ssl={"rejectUnauthorized":true}', "ssl.mode", "verify_identity"),
             ("mysql+pymysql://u@/d?unix_socket=/a/b&charset=utf8mb4", "hostname", "/a/b"),
+            ("mysql://u@(/a/b)/d?useLocalSessionState=true&namedPlaceholders=true", "hostname", "/a/b"),
+            ("DATABASE_URL=postgres://u:s3cret@h/d # production", "dbname", "d"),
             ("u:s3cret@tcp(h:3307)/d?parseTime=true", "port", "3307"),
             ("mysql -h h -P 3307 -u u -ps3cret d", "port", "3307"),
         ]:
@@ -120,13 +122,11 @@ class Forms(UrlTest):
                 self.assertIn(text, self.call("highwater", "verify", url, url, exit_code=2))
 
     def test_the_server_reads_no_file_and_shows_no_password(self) -> None:
-        def create(name: str, url: str, exit_code: int = 0) -> str:
-            config = {"connector.class": "SqlSink", "topics": "none", "connection.url": url}
-            self.write("sink.json", json.dumps({"name": name, "config": config, "initial_state": "STOPPED"}))
-            return self.call("highwater", "connector", "validate", "-f", f"{self.home}/sink.json", exit_code=exit_code)
-
         for url in ["user=u service=a", "user=u passfile=/a", "mysql://u@h/d?read_default_file=/a"]:
-            self.assertIn("reads no password", create("files", url, exit_code=1))
+            config = {"connector.class": "SqlSink", "topics": "none", "connection.url": url}
+            self.write("sink.json", json.dumps({"name": "files", "config": config}))
+            printed = self.call("highwater", "connector", "validate", "-f", f"{self.home}/sink.json", exit_code=3)
+            self.assertIn("reads no password", printed)
         login = f"host=127.0.0.1 port={self.port} user=u"
         for number, url in enumerate([
             f"{login} password = 'a \\' s3cret'",

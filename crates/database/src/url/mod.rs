@@ -152,7 +152,9 @@ impl DatabaseUrl {
         let (login, rest) = at.map_or(("", rest), |at| (&rest[..at], &rest[at + 1..]));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (addresses, database) = rest.split_once('/').unwrap_or((rest, ""));
+        // MySQL Shell puts a socket's path in parentheses.
+        let socket = rest.strip_prefix('(').and_then(|rest| rest.split_once(")/"));
+        let (addresses, database) = socket.or_else(|| rest.split_once('/')).unwrap_or((rest, ""));
         if addresses.contains(',') && scheme != "postgres" {
             return Err("it lists several hosts; name the primary server only".to_owned());
         }

@@ -5,7 +5,7 @@ use super::DatabaseUrl;
 /// Parts of the names of parameters that may select data, or concern TLS or the login.
 const SENSITIVE: &str = "ssl tls cert crypt trust secur auth pass pwd secret token credential \
     user role login gss krb kerberos jaas iam peer schema searchpath catalog database dbname \
-    socket proxy plugin factory init file";
+    socket proxy plugin factory init file portnumber";
 
 /// Parts of the names of parameters that tune a driver: its timeouts, pool, caches, logging and
 /// type conversions.
@@ -15,7 +15,8 @@ const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buf
     array json type convert cursor stmt statement quer rows result autocommit autosave transaction \
     isolation readonly application appname program client balanc failover recheck multi pipelin \
     stream interpolate escape legacy compat strict version protocol metadata warning error \
-    pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables";
+    pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables \
+    length async atomic state procedure truncat instant placeholder quot advisor migration fallback";
 
 /// Parameters without effect on Highwater that the two lists of name parts would reject.
 const HARMLESS: &str = "logintimeout sockettimeout sslresponsetimeout sslcompression profilesql \
@@ -26,7 +27,9 @@ const HARMLESS: &str = "logintimeout sockettimeout sslresponsetimeout sslcompres
     createdatabaseifnotexist databasemetadatacachefields databasemetadatacachefieldsmib \
     initialtimeout initialsize loggerfile gsslib gssdelegation krbsrvname kerberosservername \
     jaaslogin jaasapplicationname replication loc driver adapter flags advisorylocks workaround \
-    disablemariadbdriver permitmysqlscheme schemacachepath";
+    disablemariadbdriver permitmysqlscheme schemacachepath tcpusertimeout initialpoolsize \
+    keepaliveinitialdelay convertinfinitydatetime usepipelineauth useconfigs usepure paranoid \
+    nesttables hideunprivilegedobjects";
 
 /// Returns a parameter's name in lower case and without separators, so that `ssl-mode`, `ssl_mode`
 /// and `sslMode` are equal.

@@ -38,5 +38,8 @@ fn assigned(text: &str) -> Option<&str> {
     let is_url = start.is_some_and(|start| {
         matches!(super::canonical(start).as_str(), "postgres" | "mysql" | "mariadb")
     });
+    // A # that an @ or a quote follows may be part of a password.
+    let is_comment = |(_, comment): &(&str, &str)| is_url && !comment.contains(['@', '"', '\'']);
+    let value = value.split_once(" # ").filter(is_comment).map_or(value, |(url, _)| url);
     (is_url_name || is_url && !super::parameters::is_secret(&name)).then_some(value)
 }
