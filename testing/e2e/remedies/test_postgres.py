@@ -3,7 +3,11 @@
 # Some of the setup errors need PostgreSQL 15, and one occurs only before 17.
 # suite: part=remedies/postgres-setup only=.Setup. postgres=15 full
 
+import contextlib
 import json
+import socket
+import struct
+import threading
 
 from testing.support.postgres_source import Cluster, PostgresTest
 
@@ -45,6 +49,22 @@ class Setup(SharedServerTest):
     def test_login_refused(self) -> None:
         self.create({"database.password": "wrong-password"})
         self.recover("PG_LOGIN_REFUSED", patch={"database.password": "capture-password"})
+
+    def test_pooler(self) -> None:
+        pooler = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        self.addCleanup(pooler.shutdown, socket.SHUT_RDWR)
+        error = b"SFATAL\0C08P01\0Munsupported startup parameter: options\0\0"
+
+        def reject_logins() -> None:
+            with contextlib.suppress(OSError):
+                while True:
+                    with pooler.accept()[0] as client:
+                        client.recv(4096)
+                        client.sendall(b"E" + struct.pack("!i", len(error) + 4) + error)
+
+        threading.Thread(target=reject_logins, daemon=True).start()
+        self.create({"database.port": str(pooler.getsockname()[1]), "database.sslmode": "disable"})
+        self.recover("PG_POOLER", patch={"database.port": self.cluster.port})
 
     def test_retries_expired(self) -> None:
         self.cluster.run(f"ALTER ROLE {self.name} CONNECTION LIMIT 0")

@@ -79,6 +79,14 @@ class Errors(SqlServerTest):
         self.resume()
         self.recover("SQLSERVER_OTHER_DATABASE")
 
+    def test_outdated(self) -> None:
+        self.start()
+        self.addCleanup(self.double.admin.run, "EXEC sim.switch 'command_id_column', '1'")
+        self.session.run("EXEC sim.switch 'command_id_column', '0'")
+        self.insert("waiting")
+        self.recover("SQLSERVER_OUTDATED")
+        self.expect("waiting")
+
     def test_offset_unreadable(self) -> None:
         self.start()
         self.store_offset('{"commit_lsn":"yesterday"}')
