@@ -185,7 +185,10 @@ impl Applier {
         plan.statements.remove(0);
         plan.statements.truncate(count);
         let changed: Vec<_> = changed?.into_iter().skip(1).collect();
-        let is_missed = |(statement, rows): (&Statement<'_>, &u64)| matches!(statement.count, Count::Found(wanted) if *rows < wanted);
+        let is_missed = |(statement, rows): (&Statement<'_>, &u64)| match statement.count {
+            Count::Found(wanted) => *rows < wanted,
+            _ => false,
+        };
         if plan.must_find_rows && plan.statements.iter().zip(&changed).any(is_missed) {
             return Err(split());
         }
