@@ -18,6 +18,7 @@ mod engine;
 pub mod fuzz;
 pub mod mysql;
 pub mod postgres;
+mod resolve;
 mod session;
 mod settings;
 mod text;

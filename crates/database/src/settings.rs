@@ -1,12 +1,12 @@
-//! The one reader of database URLs: it resolves a URL to the settings of a connection.
+//! The settings of a connection, and the environment and files from which a client completes them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use highwater_connector::files;
 
+use crate::Engine;
 use crate::postgres::SchemaChoice;
-use crate::{DatabaseUrl, Engine, mysql, postgres};
 
 /// The settings of a connection, with all defaults applied. It has no `Debug`, because it holds the
 /// password.
@@ -27,50 +27,6 @@ pub struct ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    /// Resolves a URL as the database's own client does, for the user who runs a command.
-    /// `environment` looks up variables such as `PGHOST` and `HOME`. This function reads that user's
-    /// password, service and option files.
-    ///
-    /// # Errors
-    /// Returns the reason that the URL is invalid. The text never quotes a password.
-    pub fn for_client(
-        url: &DatabaseUrl,
-        environment: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Self, String> {
-        Self::resolve(url, Some(Client { environment }))
-    }
-
-    /// Resolves a URL from a connector's configuration. It uses no file, variable or user name of
-    /// this process, so that a REST caller cannot log in with the server's credentials.
-    ///
-    /// # Errors
-    /// Returns the reason that the URL is invalid. The text never quotes a password.
-    pub fn for_server(url: &DatabaseUrl) -> Result<Self, String> {
-        Self::resolve(url, None)
-    }
-
-    fn resolve(url: &DatabaseUrl, client: Option<Client<'_>>) -> Result<Self, String> {
-        let settings = match url.scheme.as_str() {
-            "postgres" => postgres::resolve(url, client)?,
-            "mysql" | "mariadb" => mysql::resolve(url, client)?,
-            _ => return Err("its scheme is not postgres, postgresql, mysql or mariadb".to_owned()),
-        };
-        // Every value but the password is printed in messages.
-        let shown = settings.keys.iter().filter(|(key, _)| *key != "database.password");
-        let schemas = settings.schemas.iter().map(|schemas| &schemas.search_path);
-        let shown = shown.map(|(_, value)| value).chain([&settings.database]).chain(schemas);
-        let is_misplaced = |value: &String| {
-            let value = value.to_ascii_lowercase();
-            ["password=", "pwd=", "://", "\n", "\0"].iter().any(|mark| value.contains(mark))
-        };
-        if shown.into_iter().any(is_misplaced) {
-            return Err("one of its parts contains a password, a URL or a line break; check the \
-                        separators between the parts"
-                .to_owned());
-        }
-        Ok(settings)
-    }
-
     /// Returns the setting `database.NAME`, or an empty string if it is not set.
     pub fn part(&self, name: &str) -> &str {
         self.keys.get(&format!("database.{name}")).map_or("", String::as_str)
@@ -88,7 +44,7 @@ pub(crate) fn connector_keys<'a>(
 /// The environment and the files of the user who runs a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Client<'a> {
-    environment: &'a dyn Fn(&str) -> Option<String>,
+    pub(crate) environment: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl Client<'_> {

@@ -39,7 +39,7 @@ SQL_CRATE = "oracle-driver"
 NOT_CODES = {
     # Environment variables.
     "CARGO_MANIFEST_DIR", "CARGO_PKG_VERSION", "CARGO_BIN_EXE", "NOTIFY_SOCKET", "XDG_STATE_HOME", "DATABASE_URL",
-    "MYSQL_PWD",
+    "MYSQL_PWD", "MYSQL_HOST", "MYSQL_TCP_PORT", "MYSQL_UNIX_PORT", "PGCONNECT_TIMEOUT", "LC_MESSAGES", "SSL_CERT_FILE",
     # A package of Oracle.
     "DBMS_REDEFINITION",
     # Kafka's own error codes.
@@ -62,6 +62,7 @@ NOT_CODES = {
     "OBJECT_METADATA", "STREAM_METADATA", "TOPIC_DESCRIPTION", "CAUGHT_UP",
     # Words of MySQL.
     "COLLATION_CHARACTER_SET_APPLICABILITY", "DEFAULT_GENERATED",
+    "AUTO_INCREMENT", "NO_AUTO_CREATE_USER", "RELEASE_LOCK", "SYSTEM_TIME",
     # Classifications in the reports of the ServiceNow sink.
     "RECORD_ERROR", "NOT_FOUND", "RETRIES_EXHAUSTED", "NOT_APPLIED",
     # Search terms in ServiceNow's encoded queries.

@@ -50,8 +50,7 @@ impl Cascades {
 }
 
 /// A delete or an update of a row that child rows may refer to.
-#[derive(Debug)]
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(crate) struct ParentChange {
     pub(crate) cascades: Arc<Cascades>,
     /// The indexes of the keys whose actions the change ran.

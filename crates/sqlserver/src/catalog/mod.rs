@@ -3,7 +3,6 @@
 pub(crate) mod capture_job;
 pub(crate) mod history;
 pub(crate) mod instances;
-mod platform;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use std::sync::Arc;
 use highwater_cdc::source::Name as _;
 use highwater_connector::ConnectorError;
 
+pub(crate) use crate::client::Platform;
 use crate::client::sql::{self, remedy};
 use crate::client::{Connection, Failure, Fields};
 use crate::error::{Result, code, transient, unprepared};
@@ -19,7 +19,6 @@ use crate::schema::{
     Column, Instance, Layout, Object, SqlType, TableName, UncapturedColumn, UserTable,
 };
 use crate::settings::Settings;
-pub(crate) use platform::Platform;
 
 /// The settings of the connection's database.
 #[derive(Clone, Debug)]

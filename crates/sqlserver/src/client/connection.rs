@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::compat::{Compat, TokioAsyncWriteCompatExt as _};
 
+use super::Platform;
 use super::address::Address;
 use super::prelogin;
 use super::sql::{self, Query, remedy};
-use crate::catalog::Platform;
 use crate::error::{Result, code, transient};
 use crate::offset::Lsn;
 use crate::schema::{Values, clock_micros, size};

@@ -2,7 +2,9 @@
 
 mod address;
 mod connection;
+mod platform;
 mod prelogin;
 pub(crate) mod sql;
 
 pub(crate) use connection::{Connection, Failure, Fields, NO_TLS, Page};
+pub(crate) use platform::Platform;

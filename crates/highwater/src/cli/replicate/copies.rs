@@ -135,16 +135,7 @@ impl<'a> Copies<'a> {
             if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
                 return Ok(TargetState::Behind);
             }
-            let status = api.get(&path(sink, "/status")).await?;
-            let warning = plain(&status["tasks"][0]["highwater"]["facts"]["warnings"]);
-            let what = format!(
-                "the target lacks rows of the source: {}",
-                warning.split(", and wait").next().unwrap_or_default()
-            );
-            let remedy = format!(
-                "drop the index in the target, or correct the rows in the source; then {RETRY}"
-            );
-            return Err(incomplete(&what, remedy));
+            return Err(rows_waiting(api, sink).await?);
         }
         let mut tables = self.expected(api, names, source, &mut target).await?;
         let differing =
@@ -357,6 +348,19 @@ async fn own_rows(
         Err(error) if error.cause == Cause::NotFound => Ok(Vec::new()),
         rows => Ok(rows?),
     }
+}
+
+/// Returns the error for rows that a unique index of the target keeps rejecting.
+async fn rows_waiting(api: &Api, sink: &str) -> Result<CliError, CliError> {
+    let status = api.get(&path(sink, "/status")).await?;
+    let warning = plain(&status["tasks"][0]["highwater"]["facts"]["warnings"]);
+    let what = format!(
+        "the target lacks rows of the source: {}",
+        warning.split(", and wait").next().unwrap_or_default()
+    );
+    let remedy =
+        format!("drop the index in the target, or correct the rows in the source; then {RETRY}");
+    Ok(incomplete(&what, remedy))
 }
 
 fn incomplete(what: &str, remedy: String) -> CliError {
