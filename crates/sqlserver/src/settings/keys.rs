@@ -1,6 +1,5 @@
 //! The configuration keys, with their defaults and documentation.
 
-use highwater_cdc::debezium::driver::{Alias, TIMEOUT, seconds};
 use highwater_cdc::debezium::keys::{Ignored, NO_CONVERTERS, Restricted, SCHEMA_NAMING};
 use highwater_cdc::source::keys as shared;
 use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
@@ -54,17 +53,6 @@ const IGNORED: &[Ignored] = &[
         ],
         "Ignored: one connection reads committed rows in chunks, and locks no table.",
     ),
-    (
-        &[
-            "driver.loginTimeout",
-            "driver.packetSize",
-            "driver.responseBuffering",
-            "driver.selectMethod",
-            "driver.sendStringParametersAsUnicode",
-            "driver.socketTimeout",
-        ],
-        "Ignored: it tunes the JDBC driver. database.query.timeout.ms limits each query.",
-    ),
     (&["data.query.mode"], "Ignored: change tables are always read directly."),
     (
         &["driver.trustStorePassword", "database.ssl.truststore.password"],
@@ -101,22 +89,12 @@ pub(super) const TUNING: &[&str] = &[
 /// are ignored. The manual lists both groups.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
-/// The properties of Microsoft's JDBC driver that stand for other keys.
-pub(super) const ALIASES: &[Alias] = &[Alias {
-    name: "driver.queryTimeout",
-    key_type: TIMEOUT,
-    target: "database.query.timeout.ms",
-    translate: seconds,
-    documentation: "Sets database.query.timeout.ms, in seconds. 0: that key applies.",
-}];
-
 pub(super) fn restricted() -> Vec<Restricted> {
     shared::restricted(RESTRICTED, IGNORED)
 }
 
 pub(crate) fn definition() -> ConfigDef {
-    let driver = ALIASES.iter().map(Alias::key).collect();
-    shared::definition([login_keys(), driver, capture_keys()].concat(), RESTRICTED, IGNORED)
+    shared::definition([login_keys(), capture_keys()].concat(), RESTRICTED, IGNORED)
 }
 
 fn login_keys() -> Vec<ConfigKey> {

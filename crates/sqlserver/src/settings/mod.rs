@@ -5,7 +5,7 @@ pub(crate) mod url;
 
 use std::time::Duration;
 
-use highwater_cdc::debezium::{Options, SKIP_UNCHANGED, driver};
+use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
 use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
 use highwater_cdc::settings as shared;
@@ -75,7 +75,6 @@ impl AsRef<SourceSettings> for Settings {
 
 impl Settings {
     pub(crate) fn new(config: &Config) -> Result<Self> {
-        let config = &with_driver_keys(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
         let (options, tables, zone) =
             checked(config).map_err(|problem| DIALECT.wrong_key(&problem))?;
         let (mut source, database) =
@@ -274,17 +273,13 @@ pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
 /// configuration key.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = highwater_cdc::debezium::keys::problems(&keys::restricted(), config);
-    problems.extend(checked(config).err().into_iter().chain(with_driver_keys(config).err()));
+    problems.extend(checked(config).err());
     // On a trail, the last change of a transaction marks its end, so it cannot be left out.
     if config.flag(SKIP_UNCHANGED) && !shared::is_per_table(config) {
         let message = "requires a topic per table (topic.routing=table)";
         problems.push(Problem::new(SKIP_UNCHANGED, message));
     }
     problems
-}
-
-fn with_driver_keys(config: &Config) -> Result<Config, Problem> {
-    driver::applied(keys::ALIASES, &definition(), config)
 }
 
 /// Returns a fingerprint of the settings that decide which events a transaction has.

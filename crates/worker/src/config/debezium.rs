@@ -79,6 +79,24 @@ pub(crate) fn warning(properties: &Properties) -> Option<&'static str> {
     (has_debezium_class(properties) && !is_chosen(properties)).then_some(DIFFERENCES)
 }
 
+/// Returns the configuration with `database.server.name`, Debezium 1's name of `topic.prefix`,
+/// renamed to that key. This applies to a connector with a Debezium class name and no `topic.prefix`.
+pub(crate) fn with_topic_prefix(
+    connector: &dyn SourceConnector,
+    properties: &Properties,
+) -> Properties {
+    const PREFIX: &str = "topic.prefix";
+    let mut all = properties.clone();
+    if has_debezium_class(properties)
+        && !properties.contains_key(PREFIX)
+        && connector.config().keys().iter().any(|key| key.name == PREFIX)
+        && let Some(name) = all.remove("database.server.name")
+    {
+        all.insert(PREFIX.to_owned(), name);
+    }
+    all
+}
+
 /// Returns the configuration with the values that `debezium.defaults=true` implies for unset keys:
 /// the source's Debezium defaults and the server's converters.
 pub(crate) fn with_defaults(
@@ -86,7 +104,7 @@ pub(crate) fn with_defaults(
     properties: &Properties,
     converters: &DefaultConverters,
 ) -> Properties {
-    let mut all = as_given(properties);
+    let mut all = as_given(&with_topic_prefix(connector, properties));
     if !is_chosen(properties) || connector.form() != RecordForm::Either {
         return all;
     }

@@ -9,7 +9,7 @@ use super::Herder;
 use super::error::Refusal;
 use crate::config::{debezium, keys, masking, ownership, size_limits};
 use crate::plan::{Plan, Planned};
-use crate::plugins::Properties;
+use crate::plugins::{Plugin, Properties};
 use crate::storage::StoredOffset;
 
 /// Maximum number of attempts to validate a configuration. A validation is repeated if another
@@ -75,7 +75,8 @@ impl Herder {
         lists.await.unwrap_or(Ok(()))?;
         let stored = self.configs().properties(name).cloned();
         masking::unmask(self.plugin(&properties.clone()), properties, stored.as_ref())?;
-        debezium::choose(properties, stored.as_ref(), self.config.debezium_defaults);
+        let is_source = matches!(self.plugin(properties), Some(Plugin::Source(_)));
+        debezium::choose(properties, stored.as_ref(), is_source && self.config.debezium_defaults);
         let plan = self.planned(name, properties, &[]).await?;
         size_limits::check_record_limits(properties, stored.as_ref())?;
         if let Some(sink) = plan.sink() {

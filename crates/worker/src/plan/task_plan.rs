@@ -250,7 +250,7 @@ fn divide(
             .map(|task| with_task_class(task, connector.classes()))
             .collect(),
         without_effect: without_effect(
-            properties,
+            &debezium::with_topic_prefix(connector.as_ref(), properties),
             &[
                 &keys::worker_keys(),
                 super::dead_letter_keys(connector.as_ref()),
