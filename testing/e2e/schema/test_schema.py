@@ -7,7 +7,7 @@ import re
 import shutil
 import subprocess
 
-from testing.e2e.verify.engines import TIMEOUT, Schema, binary, postgres_server
+from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, binary, postgres_server
 from testing.e2e.verify.replicate_test import ReplicateTest
 from testing.support.waiting import wait_until
 
@@ -110,6 +110,18 @@ class EmptyTarget(ReplicateTest):
         wait_until("the indexes exist", lambda: target.run(INDEXES) == source.run(INDEXES))
         source.run("ALTER TABLE client DROP doubled, ADD doubled int GENERATED ALWAYS AS (n * 3) STORED")
         wait_until("the values change", lambda: target.run("SELECT sum(doubled) FROM client") == "6")
+
+    def test_a_refused_login_to_the_source_is_a_warning_with_a_remedy(self) -> None:
+        source, target = self.databases("postgres", "postgres")
+        self.start(source, target)
+        self.shell(f"highwater connector patch {source.name}-sink schema.source.password=outdated")
+        source.run("ALTER TABLE client DROP doubled, ADD doubled int GENERATED ALWAYS AS (n * 3) STORED")
+        show = f"highwater connector show {source.name}-sink || true"
+        wait_until("the status has a warning", lambda: "do not follow the source" in self.shell(show), TIMEOUT)
+        [remedy] = set(re.findall(r"highwater connector patch \S+ schema.source.password=", self.shell(show)))
+        self.shell(remedy + PASSWORD)
+        wait_until("the values change", lambda: target.run("SELECT sum(doubled) FROM client") == "6", TIMEOUT)
+        self.assertNotIn("do not follow the source", self.shell(show))
 
     def test_constraints_that_were_dropped_only_for_a_while_do_not_stop_the_sink(self) -> None:
         source, target = self.databases("postgres", "postgres")

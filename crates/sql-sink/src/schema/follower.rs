@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use highwater_connector::Retry;
+use highwater_connector::{ConnectorError, Retry};
 
 use super::model::Catalog;
 use super::reader::Reader;
@@ -22,6 +22,9 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_hours(6);
 
 /// The factor by which the pause after reading the source's catalog exceeds the time that it took.
 const PAUSE_FACTOR: u32 = 30;
+
+/// The number of checks in a row that must lose their connection before the status has a warning.
+const WARNING_FAILURES: u32 = 3;
 
 /// The reason that the sink checks the source's catalog.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,6 +47,10 @@ pub(crate) struct Follower {
     retry_interval: Duration,
     /// Whether the source has refused the login. Further attempts could lock the account.
     is_refused: bool,
+    /// The number of checks that have failed since the last successful one.
+    failures: u32,
+    /// The text for the connector's status while checks fail.
+    warning: Option<String>,
 }
 
 impl Default for Follower {
@@ -54,6 +61,8 @@ impl Default for Follower {
             retry_at: None,
             retry_interval: INTERVAL,
             is_refused: false,
+            failures: 0,
+            warning: None,
         }
     }
 }
@@ -64,8 +73,13 @@ impl Follower {
         self.applied = None;
     }
 
+    /// Returns the reason that the target does not follow the source's definitions, if any.
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.warning.clone()
+    }
+
     /// Applies the source's definitions, and returns true if it has changed the target. No
-    /// transaction may be open. An unreadable source is only logged.
+    /// transaction may be open. An unreadable source causes only a [`Self::warning`].
     pub(crate) async fn check(
         &mut self,
         target: &mut Target,
@@ -84,16 +98,9 @@ impl Follower {
         let outcome = self.apply(&mut runner, occasion).await;
         runner.unlock().await?;
         let connector = &settings.connector;
-        if let Err(error) = outcome {
-            self.is_refused = error.code == code::LOGIN;
-            if error.retry == Retry::Backoff {
-                self.due = self.due.max(Instant::now() + INTERVAL * 6);
-            }
-            tracing::warn!(
-                connector,
-                error = error.what,
-                "the target's schema cannot follow the source's"
-            );
+        match outcome {
+            Ok(()) => (self.failures, self.warning) = (0, None),
+            Err(error) => self.note_failure(connector, &error),
         }
         for omission in &runner.rejected {
             if let Reason::Rejected(error) = &omission.reason {
@@ -107,6 +114,27 @@ impl Follower {
             }
         }
         Ok(runner.successes > 0)
+    }
+
+    fn note_failure(&mut self, connector: &str, error: &ConnectorError) {
+        let what = &error.what;
+        tracing::warn!(connector, error = what, "the target's schema cannot follow the source's");
+        self.is_refused = error.code == code::LOGIN;
+        self.failures = self.failures.saturating_add(1);
+        if error.retry == Retry::Backoff {
+            self.due = self.due.max(Instant::now() + INTERVAL * 6);
+            if self.failures < WARNING_FAILURES {
+                return;
+            }
+        }
+        let remedy = if self.is_refused {
+            format!("run highwater connector patch {connector} schema.source.password=PASSWORD")
+        } else {
+            "check that the server can read the database in schema.source.url".to_owned()
+        };
+        self.warning = Some(format!(
+            "indexes, enum labels and generated columns do not follow the source, because {what}; {remedy}"
+        ));
     }
 
     async fn apply(&mut self, runner: &mut Runner<'_>, occasion: Occasion) -> Result<()> {

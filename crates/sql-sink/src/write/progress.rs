@@ -48,6 +48,8 @@ pub(super) struct Progress {
     pub(super) defects: Defects,
     /// The number of committed rows that wait for a unique value, and the table of one of them.
     pub(super) waiting_rows: Option<(u64, String)>,
+    /// The reason that the target's schema does not follow the source's.
+    pub(super) schema_warning: Option<String>,
     pub(super) failure: Option<ConnectorError>,
 }
 
@@ -94,7 +96,8 @@ impl Progress {
         ];
         let rare = rare.into_iter().chain(conversions.facts());
         let all = usual.into_iter().chain(rare.filter(|(_, count)| *count > 0));
-        let warning = self.warning().map(|warning| ("warnings", warning));
+        let warning = self.warning().or_else(|| self.schema_warning.clone());
+        let warning = warning.map(|warning| ("warnings", warning));
         let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);
         let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));

@@ -93,7 +93,7 @@ impl Writer {
             if count > 0 {
                 let mut batch: Vec<_> = pending.drain(..count).collect();
                 if !self.is_open {
-                    self.applier.follow_schema(&batch).await?;
+                    self.follow_schema(&batch).await?;
                 }
                 let rest = self.prepare(&mut batch).await?;
                 pending.splice(..0, rest);
@@ -133,7 +133,7 @@ impl Writer {
                 self.applier.tables.may_be_outdated = true;
                 self.applier.target.confirm(partition, checkpoint).await?;
             }
-            self.applier.follow_schema(&[]).await?;
+            self.follow_schema(&[]).await?;
             // An operator may have dropped the index for which rows wait.
             if self.progress.borrow().waiting_rows.is_some() {
                 self.changed.extend(self.checkpoints.keys().cloned());
@@ -174,6 +174,15 @@ impl Writer {
         self.applier.target.has_new_defects = false;
         let defects = self.applier.target.defects().await?;
         self.progress.send_modify(|progress| progress.defects = defects);
+        Ok(())
+    }
+
+    async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+        self.applier.follow_schema(batch).await?;
+        let warning = self.applier.follower.warning();
+        if self.progress.borrow().schema_warning != warning {
+            self.progress.send_modify(|progress| progress.schema_warning = warning);
+        }
         Ok(())
     }
 
