@@ -43,8 +43,8 @@ pub use database::Database;
 pub use highwater_database::{Cause, Engine, Error};
 pub use names::{TableName, TargetNames};
 pub use objects::{
-    CounterGap, ForeignKey, LargeObject, LargeObjectPage, Note, NoteKind, Scope, counter_gaps,
-    notes,
+    CounterGap, ForeignKey, LargeObject, LargeObjectPage, LargeObjectSelection, Note, NoteKind,
+    Scope, counter_gaps, notes,
 };
 pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{Options, compare};

@@ -274,6 +274,17 @@ class Long(CutoverTest):
         self.shell(f"highwater cutover {urls} && highwater cutover {urls} --finish")
         self.assertEqual(target.run("SELECT nextval('numbers')"), "2")
 
+    def test_the_large_objects_of_hidden_columns_stay_behind(self) -> None:
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        source.run("""CREATE TABLE t (id int PRIMARY KEY, photo oid, pages oid[], passport oid);
+            CREATE TABLE other (id int PRIMARY KEY, scan oid);
+            INSERT INTO t VALUES (1, lo_from_bytea(1, 'a'), ARRAY[lo_from_bytea(2, 'b')], lo_from_bytea(3, 'c'));
+            INSERT INTO t VALUES (2); INSERT INTO other VALUES (1, lo_from_bytea(4, 'd'))""")
+        self.replicate(source, target, "--until-caught-up --tables t --set 'column.exclude.list=.*passport'")
+        self.assertIn("2 of 2 copied", self.command("cutover", source, target, "--strict"))
+        self.assertEqual(target.run("SELECT array_agg(oid ORDER BY oid) FROM pg_largeobject_metadata"), "{1,2}")
+        self.command("cutover", source, target, "--finish")
+
     def test_the_first_copy_has_an_estimate(self) -> None:
         source, target = Schema.create("mysql"), Schema.create("postgres")
         digits = " UNION ALL ".join(f"SELECT {digit} AS n" for digit in range(10))

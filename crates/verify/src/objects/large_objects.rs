@@ -1,17 +1,20 @@
 //! Compares PostgreSQL's large objects, which logical replication does not carry.
 
-use super::Scope;
+use std::collections::BTreeSet;
+
+use super::{Scope, name_at};
 use crate::catalog::text;
-use crate::{Database, Engine, Error};
+use crate::{Database, Engine, Error, TableName, TableReport};
 
 /// The number of large objects that one statement reads.
 const PAGE_OBJECTS: u32 = 100;
 
-/// Lists the tables with a column of type `oid`, or of a domain over it such as `lo`.
-const REFERRING_TABLES: &str = "\
-    SELECT nspname, relname FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+/// Lists the columns of type `oid`, of a domain over it such as `lo`, or of an array of it.
+const REFERRING_COLUMNS: &str = "\
+    SELECT nspname, relname, attname FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
     JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE attnum > 0 AND 'oid'::regtype IN (t.oid, typbasetype, typelem) AND nspname !~ '^pg_'";
+    WHERE relkind = 'r' AND attnum > 0 AND 'oid'::regtype IN (t.oid, typbasetype, typelem)
+    AND nspname !~ '^pg_'";
 
 /// A large object of one database.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,6 +27,15 @@ pub struct LargeObject {
     pub digest: String,
 }
 
+/// The large objects of a source that belong in its copy.
+#[derive(Debug)]
+pub struct LargeObjectSelection {
+    /// The number of selected objects.
+    pub count: u64,
+    /// The numbers of the selected objects. `None` selects all objects.
+    only: Option<BTreeSet<u32>>,
+}
+
 /// Consecutive large objects of the source, and the target's objects with the same numbers.
 #[derive(Debug)]
 pub struct LargeObjectPage {
@@ -34,9 +46,13 @@ pub struct LargeObjectPage {
 }
 
 impl LargeObjectPage {
-    /// Returns the source's objects that the target lacks, or has with other contents.
-    pub fn differing(&self) -> impl Iterator<Item = &LargeObject> {
-        self.source.iter().filter(|object| !self.target.contains(object))
+    /// Returns the selected objects that the target lacks, or has with other contents.
+    pub fn differing(&self, selection: &LargeObjectSelection) -> Vec<&LargeObject> {
+        let is_selected = |oid: u32| selection.only.as_ref().is_none_or(|only| only.contains(&oid));
+        self.source
+            .iter()
+            .filter(|object| is_selected(object.oid) && !self.target.contains(object))
+            .collect()
     }
 
     /// Reads the page that follows `previous`, or the first one. Returns `None` after the last page.
@@ -90,22 +106,50 @@ impl Database {
         objects.ok_or_else(|| self.session.unusable("a large object has no size"))
     }
 
-    /// Returns the number of large objects, or 0 if no table of `scope` can refer to one.
+    /// Returns the large objects that belong in a copy of the tables of `scope`. `is_hidden` tells
+    /// whether the copy leaves out a column of a table.
+    ///
+    /// If the copy leaves out a column that can refer to an object, only the objects of the other
+    /// such columns are selected.
     ///
     /// # Errors
     /// If a query fails.
-    pub async fn large_object_count(&mut self, scope: Scope<'_>) -> Result<u64, Error> {
-        if self.engine != Engine::Postgres {
-            return Ok(0);
+    pub async fn select_large_objects(
+        &mut self,
+        scope: Scope<'_>,
+        is_hidden: impl Fn(&TableName, &str) -> bool,
+    ) -> Result<LargeObjectSelection, Error> {
+        let engine = self.engine;
+        let count = match engine {
+            Engine::Postgres => self.value("SELECT count(*) FROM pg_largeobject_metadata").await?,
+            Engine::MySql => String::new(),
+        };
+        let all = LargeObjectSelection { count: count.parse().unwrap_or(0), only: None };
+        if all.count == 0 {
+            return Ok(all);
         }
-        if !scope.is_whole {
-            let rows = self.rows(REFERRING_TABLES).await?;
-            let mut referring = rows.iter().map(|row| super::name_at(row, 0));
-            if !referring.any(|name| scope.tables.iter().any(|table| table.name == name)) {
-                return Ok(0);
-            }
+        let is_copied = |row: &&Vec<String>| {
+            let name = name_at(row, 0);
+            scope.tables.iter().find(|table| table.name == name).is_some_and(|table| {
+                !table.ancestors.iter().chain([&name]).any(|own| is_hidden(own, text(row, 2)))
+            })
+        };
+        let referring = self.rows(REFERRING_COLUMNS).await?;
+        let copied: Vec<_> = referring.iter().filter(is_copied).collect();
+        if copied.len() == referring.len() && (scope.is_whole || !copied.is_empty()) {
+            return Ok(all);
         }
-        Ok(self.value("SELECT count(*) FROM pg_largeobject_metadata").await?.parse().unwrap_or(0))
+        let mut only = BTreeSet::new();
+        for row in copied {
+            let sql = format!(
+                "SELECT oid FROM pg_largeobject_metadata WHERE oid IN (SELECT unnest(ARRAY[t.{}]::oid[]) FROM ONLY {} t)",
+                engine.quoted(text(row, 2)),
+                name_at(row, 0).quoted(engine)
+            );
+            let found = self.rows(&sql).await?;
+            only.extend(found.iter().filter_map(|row| text(row, 0).parse::<u32>().ok()));
+        }
+        Ok(LargeObjectSelection { count: only.len() as u64, only: Some(only) })
     }
 }
 
@@ -114,8 +158,15 @@ pub(super) async fn differences(
     source: &mut Database,
     target: &mut Database,
     scope: Scope<'_>,
+    reports: &[TableReport],
 ) -> Result<Vec<String>, Error> {
-    let total = source.large_object_count(scope).await?;
+    let is_hidden = |table: &TableName, column: &str| {
+        reports.iter().any(|report| {
+            report.source == *table && report.ignored_columns.iter().any(|own| own == column)
+        })
+    };
+    let selection = source.select_large_objects(scope, is_hidden).await?;
+    let total = selection.count;
     if total == 0 {
         return Ok(Vec::new());
     }
@@ -128,7 +179,7 @@ pub(super) async fn differences(
     } else {
         let mut page = None;
         while let Some(next) = LargeObjectPage::read(source, target, page.as_ref()).await? {
-            differing += next.differing().count() as u64;
+            differing += next.differing(&selection).len() as u64;
             page = Some(next);
         }
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 pub use counters::{CounterGap, counter_gaps};
 pub use foreign_keys::ForeignKey;
-pub use large_objects::{LargeObject, LargeObjectPage};
+pub use large_objects::{LargeObject, LargeObjectPage, LargeObjectSelection};
 
 use crate::catalog::text;
 use crate::{Cause, Database, Engine, Error, Listed, TableName, TableReport, TargetNames};
@@ -85,7 +85,7 @@ pub async fn notes(
         (NoteKind::Parent, missing_parents(source, target, scope, reports).await),
         (NoteKind::Index, indexes::missing(source, target, reports).await),
         (NoteKind::Sequence, gaps.map(|gaps| gaps.iter().map(ToString::to_string).collect())),
-        (NoteKind::LargeObject, large_objects::differences(source, target, scope).await),
+        (NoteKind::LargeObject, large_objects::differences(source, target, scope, reports).await),
     ];
     let mut notes = Vec::new();
     for (kind, check) in checks {

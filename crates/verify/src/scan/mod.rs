@@ -18,7 +18,7 @@ use crate::pair::{Key, Pair, Selection, Side, natural};
 use crate::partitions::{self, Subject};
 use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
 use crate::suspect::{Observation, Suspect};
-use crate::{Cause, Database, Error, Listed, TableReport};
+use crate::{Cause, Database, Error, Listed, TableName, TableReport};
 
 /// Target duration of a statement. Key ranges shrink or grow to meet it.
 const STATEMENT_TIME: Duration = Duration::from_millis(500);
@@ -61,6 +61,14 @@ pub struct Options {
     pub only_columns: Vec<String>,
     /// The sink's conversion rules.
     pub rules: Rules,
+}
+
+impl Options {
+    /// Returns true if a column of a source table is left out of the comparison.
+    pub fn ignores(&self, table: &TableName, column: &str) -> bool {
+        self.ignored_columns.iter().any(|ignored| table.is_column(column, ignored))
+            || !self.only_columns.is_empty() && self.only_columns.iter().all(|only| only != column)
+    }
 }
 
 impl Default for Options {
@@ -150,18 +158,15 @@ impl Comparison<'_> {
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
         let name = &report.source;
-        let Options { ignored_columns, only_columns, .. } = self.options;
-        let is_ignored = |column: &str| {
-            ignored_columns.iter().any(|ignored| name.is_column(column, ignored))
-                || !only_columns.is_empty() && only_columns.iter().all(|only| only != column)
-        };
+        let options = self.options;
+        let is_ignored = |column: &str| options.ignores(name, column);
         loop {
             let own = source.describe(name).await?;
             let mut own =
                 own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
             own.from = self.subjects[at].narrowed(own.from);
             let copy = target.describe(&report.target).await?;
-            let pair = copy.map(|copy| Pair::new(&own, &copy, self.options.rules, is_ignored));
+            let pair = copy.map(|copy| Pair::new(&own, &copy, options.rules, is_ignored));
             let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());
             if is_whole || self.began.elapsed() >= self.options.recheck {
                 return Ok(pair);

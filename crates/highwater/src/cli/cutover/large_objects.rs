@@ -1,7 +1,7 @@
 //! Copies PostgreSQL's large objects under their own numbers.
 
 use highwater_database::WritableSession;
-use highwater_verify::{Database, LargeObject, LargeObjectPage};
+use highwater_verify::{Database, LargeObject, LargeObjectPage, LargeObjectSelection};
 use ring::digest::{Context, SHA256};
 
 use super::refused;
@@ -50,7 +50,7 @@ pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CliErro
     Ok(hash.text())
 }
 
-/// Copies the objects that the target lacks or has with other contents. A later call therefore
+/// Copies the selected objects that the target lacks or has with other contents. A later call therefore
 /// repairs an object whose copy was interrupted.
 ///
 /// Unless `may_replace` is true, an object with other contents is an error.
@@ -58,13 +58,14 @@ pub(super) async fn copy(
     source: &mut Database,
     target: &mut Database,
     writer: &mut WritableSession,
+    selection: &LargeObjectSelection,
     may_replace: bool,
 ) -> Result<Copied, CliError> {
     let (mut hash, mut written, mut previous) = (Fingerprint::new(), 0, None);
     while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {
         hash.add(&page.source);
         let mut batch = String::new();
-        for LargeObject { oid, size, .. } in page.differing() {
+        for LargeObject { oid, size, .. } in page.differing(selection) {
             if page.target.iter().any(|object| object.oid == *oid) {
                 if !may_replace {
                     return Err(refused(

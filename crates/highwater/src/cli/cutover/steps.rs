@@ -69,7 +69,7 @@ impl Cutover<'_> {
         let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
 
         self.set_counters(&mut sessions, scope).await?;
-        let fingerprint = self.copy_large_objects(&mut sessions, scope, pipeline).await?;
+        let fingerprint = self.copy_large_objects(&mut sessions, scope, &options, pipeline).await?;
         self.check_foreign_keys(&mut sessions.target, &copies).await?;
         self.refresh_statistics(&mut sessions.writer, &copies).await?;
         drop(sessions);
@@ -142,18 +142,23 @@ impl Cutover<'_> {
         &self,
         Sessions { source, target, writer }: &mut Sessions,
         scope: Scope<'_>,
+        options: &Options,
         pipeline: &Pipeline,
     ) -> Result<Option<String>, CliError> {
         if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
             return Ok(None);
         }
-        let total = source.large_object_count(scope).await?;
+        let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
+        let selection = source.select_large_objects(scope, is_hidden).await?;
+        let total = selection.count;
         if total == 0 && !scope.is_whole {
             return Ok(None);
         }
         let sinks = verify::sinks_of(target).await;
         let may_replace = sinks.iter().all(|sink| *sink == pipeline.sink.name);
-        let copied = match large_objects::copy(source, target, writer, may_replace).await {
+        let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
+            .await
+        {
             Err(error) if error.exit == Exit::Denied => {
                 return Err(error.remedy(format!(
                     "use the owner of the large objects in the URLs, or GRANT SELECT ON LARGE OBJECT for each; then {RETRY}"
