@@ -20,7 +20,8 @@ FAMILY = """CREATE TABLE z_parent (id int PRIMARY KEY, code int UNIQUE, note tex
     CREATE TABLE tree (id int PRIMARY KEY, up int, FOREIGN KEY (up) REFERENCES tree (id) ON DELETE CASCADE);
     INSERT INTO z_parent (id, code) VALUES (1, 10), (2, 20), (3, 30), (4, 40), (5, 50);
     INSERT INTO m_child VALUES (1, 1, x'ff00'), (1, 2, NULL), (2, 1, NULL), (3, 1, NULL), (4, 1, NULL);
-    INSERT INTO a_grandchild VALUES (1, 1, 1, NULL, NULL), (2, 2, 1, x'ff00', 10), (3, 3, 1, NULL, 30), (4, 4, 1, NULL, 50);
+    INSERT INTO a_grandchild VALUES (1, 1, 1, NULL, NULL), (2, 2, 1, x'ff00', 10), (3, 3, 1, NULL, 30),
+        (4, 4, 1, NULL, 50);
     INSERT INTO tree VALUES (1, NULL), (2, 1), (3, 2), (4, 4), (5, 4), (6, NULL);"""
 
 USERS = "CREATE TABLE u (id int PRIMARY KEY, ssn varchar(20)); INSERT INTO u VALUES (1, 'hush');"
@@ -169,7 +170,7 @@ class HiddenColumns(Pipeline):
 class Copies(Pipeline):
     def test_a_copy_that_is_recreated_by_hand_is_refilled(self) -> None:
         for engines, sql in (
-            ("postgres postgres", "DROP TABLE u; CREATE TABLE u (id int PRIMARY KEY, ssn text); INSERT INTO u VALUES (9)"),
+            ("postgres postgres", "DROP TABLE u; CREATE TABLE u (id int UNIQUE, ssn text); INSERT INTO u VALUES (9)"),
             ("postgres mysql", "CREATE TABLE v LIKE u; DROP TABLE u; RENAME TABLE v TO u"),
         ):
             self.start(engines, USERS)
