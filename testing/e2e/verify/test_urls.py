@@ -168,7 +168,8 @@ class Forms(UrlTest):
 
 class Pipelines(UrlTest):
     def tables(self, target: Schema) -> str:
-        return target.run("SELECT string_agg(schemaname, ',' ORDER BY schemaname) FROM pg_tables WHERE tablename = 'orders'")
+        schemas = "string_agg(schemaname, ',' ORDER BY schemaname)"
+        return target.run(f"SELECT {schemas} FROM pg_tables WHERE tablename = 'orders'")
 
     def test_the_target_schema_is_obeyed_and_then_kept(self) -> None:
         source, target = self.pair("postgres", "postgres")
