@@ -26,6 +26,10 @@ def struct(name, **fields):
 
 
 class OtherProducts(SinkTest):
+    @classmethod
+    def serve(cls, settings="", allowed="files"):
+        super().serve(f"worker.debezium_defaults = true\n{settings}", allowed)
+
     def confluent(self, settings):
         """Replicates the table t to the table t with Confluent's class."""
         topic = {"topics": f"{self.name}.public.t", "table.name.format": "t"}
@@ -78,25 +82,46 @@ class OtherProducts(SinkTest):
             ".apicurio.registry.url": f"{registry.url}/apis/registry/{version}",
         }
         both = {f"{side}.converter{key}": text for side in ("key", "value") for key, text in options.items()}
-        self.capture(DEBEZIUM | both | {"skipped.operations": "none"})
+        registering = [f"{side}.converter.apicurio.registry.auto-register" for side in ("key", "value")]
+        self.capture(DEBEZIUM | both | dict.fromkeys(registering, "true"))
+        self.create(both | {"topics": f"{self.name}.public.t"})
+        self.source("INSERT INTO t VALUES (0, NULL), (2, 'b'); DELETE FROM t WHERE id = 2")
+        self.insert("next")
+        self.shows("SELECT * FROM t", "0|", "1|first", "2|next")
+
         source = f"/connectors/{self.name}-source"
+        self.server.rest("PATCH", f"{source}/config", dict.fromkeys(registering, "false"))
+        # The stop ensures that the task with the old options delivers no further row.
+        self.highwater("connector", "stop", f"{self.name}-source")
+        self.highwater("connector", "resume", f"{self.name}-source")
+        self.insert("last")
+        self.shows("SELECT note FROM t WHERE id = 3", "last")
+        self.source("ALTER TABLE t ADD more int; INSERT INTO t VALUES (4, 'unregistered', 4)")
 
         def error():
             return (self.server.rest("GET", f"{source}/status")["tasks"] or [{}])[0].get("trace", "")
 
         wait_until("the unregistered schema stops the source", lambda: "auto-register is false" in error())
-        registering = {f"{side}.converter.apicurio.registry.auto-register": "true" for side in ("key", "value")}
-        self.server.rest("PATCH", f"{source}/config", registering)
-        self.create(both | {"topics": f"{self.name}.public.t"})
-        self.source("INSERT INTO t VALUES (0, NULL), (2, 'b'); DELETE FROM t WHERE id = 2")
-        self.insert("last")
-        self.shows("SELECT * FROM t", "0|", "1|first", "2|last")
 
     def test_apicurio_avro(self):
         self.through_apicurio("AvroConverter", "v2")
 
     def test_apicurio_json(self):
         self.through_apicurio("ExtJsonConverter", "v3")
+
+    def test_server_name(self):
+        """Debezium 1 names the topic prefix database.server.name."""
+        config = dict.fromkeys(["database.dbname", "database.server.name", "slot.name"], self.name) | {
+            "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+            "database.hostname": "127.0.0.1",
+            "database.port": self.cluster.port,
+            "database.user": "open",
+        }
+        self.rest("PUT", "/config", config)
+        self.addCleanup(self.highwater, "connector", "delete", self.name, "--drop-slot", check=False)
+        read = ["topic", "read", f"{self.name}.public.t"]
+        self.wait("the row arrives", lambda: "first" in self.highwater(*read, check=False))
+        self.assertNotIn("database.server.name", self.highwater("doctor", check=False))
 
     def test_sourcekeys(self):
         self.source("""CREATE TABLE "ü_t" (id int PRIMARY KEY, name varchar(9), secret text);

@@ -26,7 +26,8 @@ const FORMAT_RULES: Rules = &[
          topic.heartbeat.* heartbeat.action.query skipped.operations provide.transaction.metadata \
          topic.transaction signal.enabled.channels signal.data.collection signal.kafka.topic \
          notification.enabled.channels notification.sink.topic.name snapshot.include.collection.list \
-         snapshot.select.statement.overrides*",
+         snapshot.select.statement.overrides* column.propagate.source.type \
+         datatype.propagate.source.type skip.messages.without.change",
         Kept,
     ),
     ("signal.*", Dropped("the signal topic is read from the server's own log")),

@@ -138,10 +138,18 @@ class Referee:
         for case in cases:
             read = [result.get("value", result) for result in results[case.name]]
             self.expect(f"{case.name} rows", list(map(row_of, read)), list(map(row_of, plain)))
-            self.highwater.api.rest("POST", f"/connectors/{case.name}/tasks/0/restart")
+            self.forget_schemas(case.name)
         self.database.run("UPDATE shop.t SET n = 2 WHERE id = 0")
         for case in cases:
             self.compare_update(case, *results[case.name][:2])
+
+    def forget_schemas(self, name: str) -> None:
+        """Restarts a connector with new converters. A restart without a change of configuration keeps their caches."""
+        rest, path = self.highwater.api.rest, f"/connectors/{name}"
+        rest("PUT", f"{path}/stop")
+        wait_until(f"{name} has stopped", lambda: not rest("GET", f"{path}/status")["tasks"], TIMEOUT)
+        rest("PATCH", f"{path}/config", {"offset.flush.interval.ms": "999"})
+        rest("PUT", f"{path}/resume")
 
     def compare_update(self, case: Case, key: Any, value: Any) -> None:
         """Compares the record of an update with the key and the value that Apicurio wrote for the same row."""
