@@ -261,7 +261,8 @@ class Long(CutoverTest):
     def test_a_user_who_does_not_own_the_sequences_gets_the_grants(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("postgres")
         user = f"{source.name}_user"
-        source.run(f"CREATE ROLE {user} LOGIN REPLICATION PASSWORD '{PASSWORD}'; GRANT ALL ON DATABASE {source.name} TO {user}")
+        source.run(f"""CREATE ROLE {user} LOGIN REPLICATION PASSWORD '{PASSWORD}';
+            GRANT ALL ON DATABASE {source.name} TO {user}""")
         for database in (source, target):
             database.run(f"""CREATE SEQUENCE numbers; GRANT ALL ON SCHEMA public TO {user}; SET ROLE {user};
                 CREATE TABLE t (id int PRIMARY KEY DEFAULT nextval('numbers'))""")
