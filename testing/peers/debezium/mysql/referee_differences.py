@@ -42,6 +42,10 @@ LISTED = [
         "Debezium keeps the doubled quote of the SQL literal in a column's default.",
     ),
     Listed(
+        "converters", "*", "*.after.c_tiny_u", "false", "true",
+        "In the stream, Debezium 3.6.1 reads an unsigned 255 as -1, and converts negative numbers to false.",
+    ),
+    Listed(
         "*", "*.keyless", "count", "4", "3",
         "After a delete in a table without a key, Debezium writes a record with neither key nor value.",
     ),
