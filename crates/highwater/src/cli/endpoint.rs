@@ -44,18 +44,18 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Parses the URLs of the source and the target database, and returns both in that order.
     pub(super) fn both(urls: &DatabaseUrls) -> Result<[Self; 2], CliError> {
+        Ok([Self::parse("source", &urls.source)?, Self::parse("target", &urls.target)?])
+    }
+
+    /// Parses a URL of the command line, and prints its warnings.
+    pub(super) fn parse(role: &'static str, url: &str) -> Result<Self, CliError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
-        let invalid = |role: &str, cause: String| {
+        let invalid = |cause: String| {
             CliError::usage(format!("the {role} URL cannot be used: {cause}")).remedy(
                 "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
             )
         };
-        let both = [
-            Self::new("source", &urls.source, &variable).map_err(|it| invalid("source", it))?,
-            Self::new("target", &urls.target, &variable).map_err(|it| invalid("target", it))?,
-        ];
-        both.iter().for_each(Self::print_warnings);
-        Ok(both)
+        Self::new(role, url, &variable).map_err(invalid).inspect(Self::print_warnings)
     }
 
     pub(super) fn new(
@@ -63,15 +63,10 @@ impl Endpoint {
         text: &str,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        let other = match url_scheme(text).as_str() {
-            "oracle" => Some("Oracle"),
-            "sqlserver" | "mssql" => Some("SQL Server"),
-            _ => None,
-        };
-        if let Some(other) = other {
+        if let Some(other) = connector_only(text) {
             return Err(format!(
-                "this command does not support {other}, only PostgreSQL, MySQL and MariaDB; a SqlSink \
-                 connector can copy the trail of any source"
+                "this command does not support {other}, only PostgreSQL, MySQL and MariaDB; {other} \
+                 can be the source of highwater capture and highwater replicate"
             ));
         }
         let mut url = DatabaseUrl::parse(text)?;
@@ -147,12 +142,15 @@ impl Endpoint {
 
     /// Returns the format of table names that puts the tables of `source` into the schema that this
     /// target's URL names. Returns `None` if it names none, or if the tables keep their schema.
-    pub(super) fn table_format(&self, source: &Self) -> Option<String> {
+    /// `source` is `None` for SQL Server and Oracle.
+    pub(super) fn table_format(&self, source: Option<&Self>) -> Option<String> {
+        let format = self.schema().map(|_| "${source.table}".to_owned());
+        let Some(source) = source else { return format };
         let selection = source.settings.schemas.as_ref();
         let selection = selection.filter(|choice| choice.parameter != SchemaParameter::SearchPath);
         let own = selection.map_or_else(|| vec!["public".to_owned()], SchemaChoice::names);
         let is_kept = source.engine == Engine::Postgres && own.first() == Some(&self.schema()?);
-        self.schema().filter(|_| !is_kept).map(|_| "${source.table}".to_owned())
+        format.filter(|_| !is_kept)
     }
 
     /// Returns the connection setting `database.NAME`, such as `database.user`, or an empty string
@@ -256,6 +254,15 @@ impl Endpoint {
             )));
         }
         Ok(database)
+    }
+}
+
+/// Returns the product's name if a URL names a database to which only a source connector can log in.
+pub(super) fn connector_only(url: &str) -> Option<&'static str> {
+    match url_scheme(url).as_str() {
+        "oracle" => Some("Oracle"),
+        "sqlserver" | "mssql" => Some("SQL Server"),
+        _ => None,
     }
 }
 

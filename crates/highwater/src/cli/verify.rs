@@ -55,7 +55,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     if let Some(connector) = &arguments.connector {
         wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
     }
-    let url_format = target.table_format(&source);
+    let url_format = target.table_format(Some(&source));
     let named = source.tables(&arguments.tables);
     let mut endpoints = [source, target];
     let [source, target] = &mut endpoints;

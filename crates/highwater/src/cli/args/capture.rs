@@ -13,20 +13,21 @@ Examples:
   highwater capture postgres://app@localhost/shop --tables orders,billing.invoices
   highwater capture mysql://app@db.example.com/shop?ssl-mode=required
   highwater capture sqlserver://app@db.example.com/Shop?trustServerCertificate=true
+  highwater capture oracle://cdc@db.example.com/ORCL --tables shop.orders
   highwater capture postgres://app@localhost/shop --print > shop.json
-The password comes from the URL, from PGPASSWORD, MYSQL_PWD or SQLCMDPASSWORD, from ~/.pgpass
-or ~/.my.cnf, or from a prompt. Other users of the machine can see a password in the URL.";
+The password comes from the URL, from PGPASSWORD, MYSQL_PWD, SQLCMDPASSWORD or ORACLE_PASSWORD, from
+~/.pgpass or ~/.my.cnf, or from a prompt. Other users of the machine can see a password in the URL.";
 
 /// `highwater capture`
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CaptureArguments {
     /// The database, as postgres://USER[:PASSWORD]@HOST[:PORT]/DATABASE[?sslmode=…], or the same with
-    /// mysql://, mariadb:// or sqlserver://.
+    /// mysql://, mariadb://, sqlserver:// or oracle://.
     #[arg(value_name = "DATABASE_URL")]
     pub(crate) database: String,
     /// Tables to capture, separated by commas. A name without a schema means schema public, for
-    /// SQL Server dbo, or for MySQL the URL's database.
+    /// SQL Server dbo, for Oracle any owner, or for MySQL the URL's database.
     /// [default: all tables, or those of the earlier run]
     #[arg(long, value_delimiter = ',')]
     pub(crate) tables: Vec<String>,

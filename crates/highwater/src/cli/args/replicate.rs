@@ -26,10 +26,10 @@ Examples:
 #[derive(Debug, Args)]
 pub(crate) struct DatabaseUrls {
     /// The source, as postgres://USER[:PASSWORD]@HOST[:PORT]/DATABASE[?sslmode=…], or the same with
-    /// mysql:// or mariadb://.
+    /// mysql:// or mariadb://. For replicate, also sqlserver:// or oracle://.
     #[arg(value_name = "SOURCE_URL")]
     pub(crate) source: String,
-    /// The target, in the same form.
+    /// The PostgreSQL, MySQL or MariaDB target, in the same form.
     #[arg(value_name = "TARGET_URL")]
     pub(crate) target: String,
 }

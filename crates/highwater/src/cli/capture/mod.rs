@@ -21,7 +21,7 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
-use plan::{PASSWORD, Plan, Request, TABLES};
+use plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
 
 /// Error codes of the database checks that report that a requested table would not be captured.
 const TABLE_CODES: [&str; 6] = [
@@ -110,11 +110,12 @@ pub(super) async fn with_server(
 fn print(plan: &Plan) -> Result<(), CliError> {
     let mut config = plan.config(None)?;
     config.shift_remove("name");
-    let password = config.entry(PASSWORD).or_insert_with(|| "".into());
+    let password_key = plan.key(PASSWORD);
+    let password = config.entry(password_key).or_insert_with(|| "".into());
     if !password.as_str().is_some_and(|it| it.starts_with("${")) {
         *password = "".into();
         output::note(&format!(
-            "the file has no password; if the database needs one, set {PASSWORD} in it"
+            "the file has no password; if the database needs one, set {password_key} in it"
         ));
     }
     config.sort_keys();
@@ -130,7 +131,7 @@ async fn capture(
 ) -> Result<(), CliError> {
     let stored = existing(api.get(&format!("/connectors/{}/config", segment(&plan.name))).await)?;
     let config = checked_config(api, &mut plan, stored.as_ref()).await?;
-    let (name, trail) = (&plan.name, &config["topic.prefix"]);
+    let (name, trail) = (&plan.name, &config[plan.key(TRAIL)]);
     let stream = existing(api.get(&stream::path(name)).await)?;
     if stream.as_ref().is_some_and(|stream| stream["response"]["source"]["trail"] != *trail) {
         let what = format!("stream {name} already exists, and reads another source");
@@ -153,7 +154,7 @@ async fn capture(
              tables only by name, add --set {FOLLOW_IDS_KEY}=false"
         ));
     }
-    start(api, name, (&config, PASSWORD), stored.as_ref()).await?;
+    start(api, name, (&config, plan.key(PASSWORD)), stored.as_ref()).await?;
     if stream.is_none() {
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
             .await?;
@@ -184,6 +185,7 @@ fn is_login_refused(findings: &[Value]) -> bool {
     findings.iter().any(|it| match it["code"].as_str() {
         // This code also reports TLS errors.
         Some("SQLSERVER_LOGIN") => output::plain(&it["do"]).contains(PASSWORD),
+        _ if output::plain(&it["what"]).contains("ORA-01017") => true,
         code => matches!(code, Some("PG_LOGIN_REFUSED" | "MYSQL_LOGIN_REFUSED")),
     })
 }
@@ -194,16 +196,29 @@ pub(super) async fn checked_config(
     plan: &mut Plan,
     stored: Option<&Value>,
 ) -> Result<Value, CliError> {
+    let [tables_key, password_key, user_key] =
+        [TABLES, PASSWORD, "database.user"].map(|common| plan.key(common));
     loop {
         let config = Value::from(plan.config(stored)?);
-        let mut findings =
-            configs::check(api, &plan.name, &config, true).await?.unwrap_or_default();
+        let checked = configs::check(api, &plan.name, &config, true).await;
+        // A source that requires a password does not try to log in without one.
+        let lacks_password = config[password_key].is_null()
+            && checked.as_ref().is_err_and(|error| error.what.contains(password_key));
+        let with_password = format!(
+            "{RETRY}, with the password in {} or in the URL",
+            plan.form.password_variable()
+        );
+        let mut findings = match checked {
+            Err(_) if lacks_password && std::io::stdin().is_terminal() => Vec::new(),
+            Err(error) if lacks_password => return Err(error.remedy(with_password)),
+            checked => checked?.unwrap_or_default(),
+        };
         // The source accepted the login, but locks or load delay the checks. The task repeats them.
         if findings.extract_if(.., |finding| finding["code"] == "SOURCE_SILENT").count() > 0 {
             output::note("warning  the source is busy; the connector checks it when it starts");
         }
         // A running connector only warns of these, but a mistyped list would stop capturing tables.
-        if stored.is_some_and(|stored| stored[TABLES] != config[TABLES]) {
+        if stored.is_some_and(|stored| stored[tables_key] != config[tables_key]) {
             let is_of_tables = |it: &&mut Value| {
                 it["severity"] != "note" && TABLE_CODES.iter().any(|code| it["code"] == *code)
             };
@@ -212,24 +227,22 @@ pub(super) async fn checked_config(
         for text in
             findings.iter_mut().filter_map(Value::as_object_mut).flat_map(|it| it.values_mut())
         {
-            if let (Value::String(text), true) = (text, plan.given.contains_key(TABLES)) {
-                *text = text.replace(TABLES, "--tables");
+            if let (Value::String(text), true) = (text, plan.given.contains_key(tables_key)) {
+                *text = text.replace(tables_key, "--tables");
             }
         }
-        let needs_password = is_login_refused(&findings);
-        if needs_password && !plan.given.contains_key(PASSWORD) && std::io::stdin().is_terminal() {
-            let prompt = format!("Password for user {}:", output::plain(&config["database.user"]));
-            plan.given.insert(PASSWORD.to_owned(), users::typed(&prompt)?.into());
+        let needs_password = lacks_password || is_login_refused(&findings);
+        if needs_password
+            && !plan.given.contains_key(password_key)
+            && std::io::stdin().is_terminal()
+        {
+            let prompt = format!("Password for user {}:", output::plain(&config[user_key]));
+            plan.given.insert(password_key.to_owned(), users::typed(&prompt)?.into());
             continue;
         }
         let has_foreign_slot = findings.iter().any(|it| it["code"] == "PG_SLOT_WITHOUT_OFFSET");
         let next = match (needs_password, has_foreign_slot) {
-            (true, _) => {
-                format!(
-                    "{RETRY}, with the password in {} or in the URL",
-                    plan.form.password_variable()
-                )
-            }
+            (true, _) => with_password,
             (_, true) => format!(
                 "{RETRY}. To resume an earlier run, add its --data-dir or --url. If the slot belongs to \
                  another database, add --name NAME. To start over, add --set slot.adopt=resnapshot"
@@ -297,16 +310,13 @@ async fn summary(
     is_resumed: bool,
     is_foreground: bool,
 ) -> String {
-    let value = |key: &str| output::plain(&config[key]);
+    let value = |common| output::plain(&config[form.key(common)]);
     let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
     let at = url_flag(api);
     let release = if form.needs_release() { " --drop-slot" } else { "" };
     let mut facts = vec![
         ("WebSocket", format!("{}{}", api.url.replacen("http", "ws", 1), stream::path(name))),
-        (
-            "Kafka",
-            format!("{}, topic {}", output::plain(&kafka["bootstrap"]), value("topic.prefix")),
-        ),
+        ("Kafka", format!("{}, topic {}", output::plain(&kafka["bootstrap"]), value(TRAIL))),
         ("Status", format!("highwater connector show {name}{at}")),
         ("Remove", format!("highwater connector delete {name}{release}{at}")),
     ];
@@ -321,7 +331,7 @@ async fn summary(
         "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
         if is_resumed { "Resumed capturing" } else { "Capturing" },
         value("database.hostname"),
-        config["database.port"].as_str().unwrap_or("5432"),
+        config[form.key("database.port")].as_str().unwrap_or("5432"),
         output::facts(&facts),
     )
 }

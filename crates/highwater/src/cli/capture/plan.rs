@@ -16,6 +16,7 @@ use crate::server::Plugins;
 
 pub(crate) const PASSWORD: &str = "database.password";
 pub(crate) const TABLES: &str = "table.include.list";
+pub(crate) const TRAIL: &str = "topic.prefix";
 
 /// A stream's name has at most this many characters.
 const MAX_NAME: usize = 32;
@@ -64,6 +65,7 @@ impl Plan {
         let UrlSettings { database, connection: mut keys, has_several_databases } = form
             .settings(unwrapped_url(request.url), environment)
             .map_err(|cause| invalid_url(&cause, form.syntax()))?;
+        let tables_key = form.key(TABLES);
         let name = request.name.map_or_else(|| name_for(&database), str::to_owned);
         if name != name_for(&name) {
             let what = format!(
@@ -86,16 +88,16 @@ impl Plan {
             source.map_or_else(|_| request.tables.to_vec(), |source| source.tables(request.tables));
         let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
         // The tables of the URL's schema are only a default.
-        let schema_tables = request.tables.is_empty().then(|| lists.remove(TABLES)).flatten();
+        let schema_tables = request.tables.is_empty().then(|| lists.remove(tables_key)).flatten();
         keys.extend(lists);
         let mut plain = table_lists(form, &database, request.tables)?.into_iter();
-        let plain_tables = plain.find(|(key, _)| key == TABLES).map(|(_, list)| list.into());
+        let plain_tables = plain.find(|(key, _)| key == tables_key).map(|(_, list)| list.into());
         let mut given: Map<_, _> =
             keys.into_iter().map(|(key, value)| (key, value.into())).collect();
         let set = patched(request.set, &[])?;
         let has_selection = !request.tables.is_empty()
-            || [TABLES, form.database_key()].iter().any(|key| set.contains_key(*key));
-        let plain_tables = plain_tables.filter(|_| !set.contains_key(TABLES));
+            || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
+        let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
         given.extend(set);
         if !writes_trail(&given) && request.needs_trail {
             return Err(CliError::usage(
@@ -108,13 +110,18 @@ impl Plan {
         let mut defaults =
             BTreeMap::from([("connector.class".to_owned(), url_scheme(request.url))]);
         defaults.extend(form.defaults(&name));
-        defaults.extend(["name", "topic.prefix"].map(|key| (key.to_owned(), name.clone())));
+        defaults.extend(["name", form.key(TRAIL)].map(|key| (key.to_owned(), name.clone())));
         // A table include list cannot be combined with an exclude list.
         defaults.extend(schema_tables.map(|list| match given.contains_key("table.exclude.list") {
             true => ("schema.include.list".to_owned(), list.replace(r"\..*", "")),
-            false => (TABLES.to_owned(), list),
+            false => (tables_key.to_owned(), list),
         }));
         Ok(Self { name, database, form, given, defaults, has_selection, plain_tables })
+    }
+
+    /// Returns the source's name for a key that most sources share, such as [`PASSWORD`].
+    pub(crate) fn key(&self, common: &'static str) -> &'static str {
+        self.form.key(common)
     }
 
     /// Returns the connector's complete configuration. `stored` is the configuration of an existing
@@ -135,7 +142,14 @@ impl Plan {
         let differs = |key: &&str| {
             config.get(*key).is_some_and(|it| Some(first(it)) != self.given.get(*key).map(first))
         };
-        let key = ["database.hostname", "database.port", database].into_iter().find(differs);
+        let is_changed = |key: &&str| {
+            let [old, new] = [&config, &self.given]
+                .map(|settings| settings.get(*key).and_then(Value::as_str).unwrap_or_default());
+            stored.is_some() && old != new
+        };
+        let address = [self.key("database.hostname"), self.key("database.port"), database];
+        let key = address.into_iter().find(differs);
+        let key = key.or_else(|| self.form.identity_keys().iter().copied().find(is_changed));
         if let Some(key) =
             key.or((stored.is_some() && !config.contains_key(database)).then_some("class"))
         {
@@ -152,10 +166,12 @@ impl Plan {
                 .remedy("add --name NAME"));
         }
         // Without --tables, the earlier run's tables stay, and with them their databases.
-        let has_plain_tables = stored.is_some() && config.get(TABLES) == self.plain_tables.as_ref();
+        let tables_key = self.key(TABLES);
+        let has_plain_tables =
+            stored.is_some() && config.get(tables_key) == self.plain_tables.as_ref();
         let is_kept = |key: &str| {
             key == database && stored.is_some() && !self.has_selection
-                || key == TABLES && has_plain_tables && self.plain_tables.is_some()
+                || key == tables_key && has_plain_tables && self.plain_tables.is_some()
         };
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
         Ok(config)

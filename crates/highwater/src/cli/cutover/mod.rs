@@ -155,7 +155,7 @@ impl Cutover<'_> {
             Marker::remove(&self.target, &sink.name).await?;
         }
         let copies = Copies::new(&mut self.target, &source.config, &sink.config);
-        let mut goal = Goal::new(&mut self.source, copies);
+        let mut goal = Goal::new(Some(&mut self.source), copies);
         let mut progress = output::Progress::new();
         progress.say("waiting for the target to catch up");
         let offset = tokio::select! {

@@ -151,17 +151,27 @@ pub(super) async fn target(
         let foreign = copies.keys().filter(is_foreign).collect();
         found.extend(filled_tables(target, foreign, found.is_empty()).await?);
     }
+    Ok(Checked { tables, ..conclude(target, setup, &features, found).await? })
+}
+
+/// Chooses the settings of a new sink. Fails if that or `found` gives any obstacle.
+pub(super) async fn conclude(
+    target: &mut Database,
+    setup: &Setup<'_>,
+    features: &Features,
+    mut found: Vec<Obstacle>,
+) -> Result<Checked, CliError> {
     let mut sink_settings = Vec::new();
     if let Some(sink) = setup.new_sink {
         sink_settings.extend(obstacles::NEW_SINK);
         sink_settings.extend(features.suspension(target, sink, &mut found).await?);
     }
-    obstacles::report(&found).map(|()| Checked { tables, sink_settings })
+    obstacles::report(&found).map(|()| Checked { tables: Vec::new(), sink_settings })
 }
 
 /// Returns an obstacle if any of `tables` has rows. Unless `can_read`, a table that the user may
 /// not read is passed over, because the missing privilege is already reported.
-async fn filled_tables(
+pub(super) async fn filled_tables(
     target: &mut Database,
     tables: Vec<&TableName>,
     can_read: bool,
@@ -209,7 +219,7 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
 
 /// Returns an obstacle if the user cannot write the tables that exist, or create the others. Fails
 /// if the target is read-only.
-async fn missing_privileges(
+pub(super) async fn missing_privileges(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,
     follows: bool,

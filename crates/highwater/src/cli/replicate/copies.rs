@@ -106,7 +106,7 @@ impl<'a> Copies<'a> {
         &mut self,
         api: &Api,
         names: Connectors<'_>,
-        source: &mut Database,
+        source: Option<&mut Database>,
         offset: Option<u64>,
     ) -> Result<TargetState, CliError> {
         let Connectors { source: connector, sink } = names;
@@ -137,7 +137,10 @@ impl<'a> Copies<'a> {
             }
             return Err(rows_waiting(api, sink).await?);
         }
-        let mut tables = self.expected(api, names, source, &mut target).await?;
+        let mut tables = match source {
+            Some(source) => self.expected(api, names, source, &mut target).await?,
+            None => written_tables(api, names, &mut target).await?,
+        };
         let differing =
             tables.iter().filter(|table| table.defect.is_some() && !table.needs_snapshot());
         let differing: Vec<_> = differing.map(|table| shell_word(&table.table)).collect();
@@ -229,9 +232,7 @@ impl<'a> Copies<'a> {
         target: &mut Database,
     ) -> Result<Vec<Expected>, CliError> {
         let (config, settings) = (self.source_config, self.sink_config);
-        let described = api.get(&own_path(connector, "/tables")).await?;
-        let described: BTreeSet<_> =
-            items(&described["tables"]).iter().map(|it| plain(&it["table"])).collect();
+        let described = BTreeSet::from_iter(described_tables(api, connector).await?);
         let names = target.target_names(source, table_format(settings).as_deref()).await?;
         let written =
             own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
@@ -313,6 +314,58 @@ impl<'a> Copies<'a> {
         }
         Ok(expected)
     }
+}
+
+/// Returns the names of the tables that a source connector has described.
+pub(super) async fn described_tables(api: &Api, connector: &str) -> Result<Vec<String>, CliError> {
+    let described = api.get(&own_path(connector, "/tables")).await?;
+    Ok(items(&described["tables"]).iter().map(|entry| plain(&entry["table"])).collect())
+}
+
+/// Lists the described tables of a source that this command cannot query. A table counts as missing
+/// only if the sink has written its copy.
+async fn written_tables(
+    api: &Api,
+    Connectors { source, sink }: Connectors<'_>,
+    target: &mut Database,
+) -> Result<Vec<Expected>, CliError> {
+    let rows = own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+    let states = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
+    let states: Vec<Value> =
+        states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
+    let existing = target.tables().await?;
+    let exists = |copy: &String| existing.iter().any(|table| is_named(&table.name, copy));
+    let expected = |table: String| {
+        // The sink puts the database's name before the connector's name of a table.
+        let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
+        let own = rows.iter().filter(|row| row.first().is_some_and(|full| is_own(full)));
+        let copy = own.filter_map(|row| row.last()).find(|copy| !is_set_aside(copy));
+        let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
+        Expected {
+            is_missing: copy.is_some_and(|copy| !exists(copy)),
+            is_written: copy.is_some(),
+            defect: state.and_then(|state| state["defect"].as_str()).map(str::to_owned),
+            table,
+        }
+    };
+    Ok(described_tables(api, source).await?.into_iter().map(expected).collect())
+}
+
+/// Returns true if `stored`, a name in the sink's list of target tables, can mean `table`.
+fn is_named(table: &TableName, stored: &str) -> bool {
+    stored.eq_ignore_ascii_case(&qualified_name(&table.schema, &table.table))
+        || stored.eq_ignore_ascii_case(&name_part(&table.table))
+}
+
+/// Removes from `tables` those that a sink has written.
+pub(super) async fn remove_written(
+    target: &mut Database,
+    sink: &str,
+    tables: &mut Vec<&TableName>,
+) -> Result<(), CliError> {
+    let written = own_rows(target, sink, [TABLES, "target_table"]).await?;
+    tables.retain(|table| !written.iter().flatten().any(|stored| is_named(table, stored)));
+    Ok(())
 }
 
 /// Returns the source connector's warnings that announce a snapshot which has already ended.

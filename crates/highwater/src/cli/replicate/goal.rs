@@ -16,13 +16,14 @@ use crate::record_text::printable;
 /// The wait of `--until-caught-up` for the target database. It waits for fixed log positions, so it
 /// ends even if the source database never stops changing.
 pub(crate) struct Goal<'a> {
-    source: &'a mut Endpoint,
+    /// The source database, or `None` if only its connector can log in to it.
+    source: Option<&'a mut Endpoint>,
     copies: Copies<'a>,
     has_barriers: bool,
 }
 
 impl<'a> Goal<'a> {
-    pub(crate) const fn new(source: &'a mut Endpoint, copies: Copies<'a>) -> Self {
+    pub(crate) const fn new(source: Option<&'a mut Endpoint>, copies: Copies<'a>) -> Self {
         Self { source, copies, has_barriers: true }
     }
 
@@ -63,7 +64,7 @@ impl<'a> Goal<'a> {
                 Err(error) if error.code == "CONNECTOR_NOT_RUNNING" => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                Err(error) if error.code == UNSUPPORTED => {
+                Err(error) if error.code == UNSUPPORTED && self.source.is_some() => {
                     output::note(&format!(
                         "warning  {}; a table or migration that the connector has not noticed yet is not waited for",
                         error.what
@@ -76,7 +77,9 @@ impl<'a> Goal<'a> {
                 }
             }
         }
-        log_position::wait(api, names.source, self.source).await?;
+        if let Some(source) = &mut self.source {
+            log_position::wait(api, names.source, source).await?;
+        }
         Ok(through_outage(async || catch_up::trail_end(api, names.sink).await).await?.offset)
     }
 
@@ -86,9 +89,12 @@ impl<'a> Goal<'a> {
         names: Connectors<'_>,
     ) -> Result<TargetState, CliError> {
         // A session from before a long snapshot may have been closed as idle.
-        let mut source = self.source.connect(STATEMENT_TIMEOUT).await?;
+        let mut source = match &mut self.source {
+            Some(source) => Some(source.connect(STATEMENT_TIMEOUT).await?),
+            None => None,
+        };
         let offset = catch_up::sink_offset(api, names.sink).await?;
-        self.copies.check(api, names, &mut source, offset).await
+        self.copies.check(api, names, source.as_mut(), offset).await
     }
 }
 

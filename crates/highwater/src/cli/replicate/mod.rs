@@ -2,6 +2,7 @@
 //! topic. Uses `capture` and `endpoint`.
 //!
 //! `checks` rejects an unsafe or unusable target database, with the help of `obstacles`.
+//! `unlisted` does that for a SQL Server or Oracle source, to which this command cannot log in.
 //! `evolution` chooses how schema changes are applied. `schema` creates the target's types and
 //! indexes, if needed with `pg_dump`.
 //! `progress` reports on the running pipeline. `goal` waits until the target has
@@ -20,6 +21,7 @@ mod pg_dump;
 mod progress;
 mod replaced;
 pub(super) mod schema;
+mod unlisted;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -38,14 +40,14 @@ use self::goal::Goal;
 use self::schema::Schema;
 use super::api::{Api, segment};
 use super::args::Cli;
-use super::args::replicate::ReplicateArguments;
-use super::capture::plan::{PASSWORD, Plan, Request, TABLES, tables_of};
+use super::args::replicate::{ReplicateArguments, SchemaLevel};
+use super::capture::plan::{PASSWORD, Plan, Request, TABLES, TRAIL, tables_of};
 use super::capture::{self, RETRY, existing};
 use super::connector::configs;
 use super::connector::outcome::failure;
 use super::cutover::marker::refuse_resumption;
 use super::doctor;
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, connector_only};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, shell_word};
 use crate::server::Plugins;
@@ -62,9 +64,18 @@ pub(crate) async fn run(
     arguments: &ReplicateArguments,
     plugins: Plugins,
 ) -> Result<(), CliError> {
-    let [source, target] = Endpoint::both(&arguments.urls)?;
-    source.pooler_warning().into_iter().for_each(output::note);
     let ReplicateArguments { urls, tables, name, set, .. } = arguments;
+    let source = match connector_only(&urls.source) {
+        Some(product) if arguments.schema.is_some_and(|level| level != SchemaLevel::None) => {
+            let what = format!("--schema cannot copy the definitions of {product}");
+            return Err(CliError::usage(what)
+                .remedy("omit --schema; new tables get their columns and primary key"));
+        }
+        Some(_) => None,
+        None => Some(Endpoint::parse("source", &urls.source)?),
+    };
+    let target = Endpoint::parse("target", &urls.target)?;
+    source.iter().filter_map(Endpoint::pooler_warning).for_each(output::note);
     let request =
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
     let plan = Plan::new(&request, plugins, &capture::variable)?;
@@ -105,7 +116,8 @@ struct Pipeline<'a> {
     plan: Plan,
     /// The name of the sink connector.
     sink: String,
-    source: Endpoint,
+    /// The source database, or `None` if only its connector can log in to it.
+    source: Option<Endpoint>,
     target: Endpoint,
     /// The result of checking the databases. It is empty until they have been checked.
     checked: checks::Checked,
@@ -166,6 +178,7 @@ async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), Cli
 /// Returns true if a source connector copies the rows that exist at its first start.
 fn has_snapshot_rows(source: &Value) -> bool {
     !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"))
+        && !matches!(source["cdc.snapshot.mode"].as_str(), Some("none" | "on_signal"))
 }
 
 /// Requests snapshots of `tables`, and prints a warning for each table that the connector rejects.
@@ -219,23 +232,28 @@ impl Pipeline<'_> {
             ..error
         })?;
         if stored[1].is_none() && self.arguments.schema.is_none() {
-            schema::note_conflict(&source, &sink);
+            match self.source {
+                Some(_) => schema::note_conflict(&source, &sink),
+                None => output::note(
+                    "New tables get only their columns and primary key, and no indexes, defaults or constraints.",
+                ),
+            }
         }
         if self.arguments.until_caught_up && !is_checked && schema::is_copied(&sink) {
             self.target.connect(STATEMENT_TIMEOUT).await?;
         }
         // Without a login of its own, this command leaves the schema to the sink.
-        let schema = Schema::of([&self.source, &self.target], [&source, &sink])
-            .filter(|_| is_checked || self.arguments.until_caught_up);
+        let schema =
+            self.schema([&source, &sink]).filter(|_| is_checked || self.arguments.until_caught_up);
         self.start(api, [&source, &sink], &stored, schema.as_ref()).await?;
         let text = self.summary(api, [&source, &sink], stored[1].is_some(), is_foreground);
         match format {
             Output::Text => output::line(&text)?,
             Output::Json => output::note(&text),
         }
-        let first_copy = FirstCopy::new(Some(self.source.address().clone()));
+        let first_copy = FirstCopy::new(self.source.as_ref().map(|it| it.address().clone()));
         let copies = Copies::new(&mut self.target, &source, &sink);
-        let mut goal = Goal::new(&mut self.source, copies);
+        let mut goal = Goal::new(self.source.as_mut(), copies);
         let names = Connectors { source: &self.plan.name, sink: &self.sink };
         let exits = self.arguments.until_caught_up;
         let finishing = async {
@@ -262,6 +280,11 @@ impl Pipeline<'_> {
         progress::show(api, format, names, self.arguments.detach, reaching, first_copy).await
     }
 
+    /// Returns the schema work for the configurations of the source connector and the sink, if any.
+    fn schema(&self, configs: [&Value; 2]) -> Option<Schema> {
+        Schema::of([self.source.as_ref()?, &self.target], configs)
+    }
+
     /// Prints the SQL that a new pipeline would run in the target.
     async fn print_sql(&mut self) -> Result<(), CliError> {
         self.connect_source().await?;
@@ -270,7 +293,7 @@ impl Pipeline<'_> {
         (self.evolution.sets_sink, self.is_evolution_chosen) = (true, true);
         let source = Value::from(self.plan.config(None)?);
         let sink = self.sink_config(&source, None)?;
-        match Schema::of([&self.source, &self.target], [&source, &sink]) {
+        match self.schema([&source, &sink]) {
             Some(schema) => schema.print_sql().await,
             None => {
                 Ok(output::line("-- The sink creates each missing table from its first record.")?)
@@ -300,14 +323,16 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    async fn connect_source(&mut self) -> Result<Database, CliError> {
-        let database = self.source.connect(STATEMENT_TIMEOUT).await?;
-        let password = self.source.part("password");
+    /// Logs in to the source database. Returns `None` if only its connector can.
+    async fn connect_source(&mut self) -> Result<Option<Database>, CliError> {
+        let Some(source) = &mut self.source else { return Ok(None) };
+        let database = source.connect(STATEMENT_TIMEOUT).await?;
+        let password = source.part("password");
         // A password that was typed replaces the one from the environment, but not one from --set.
         if !password.is_empty() && !self.arguments.set.iter().any(|it| it.starts_with(PASSWORD)) {
             self.plan.given.insert(PASSWORD.to_owned(), password.into());
         }
-        Ok(database)
+        Ok(Some(database))
     }
 
     /// Checks the source and target databases. Skips the checks and returns false if the pipeline
@@ -322,7 +347,9 @@ impl Pipeline<'_> {
         let is_same = |new: &Value, old: &Option<Value>, password| {
             old.as_ref().is_some_and(|old| capture::changed_keys(new, old, password).is_empty())
         };
-        if is_same(&config, stored, PASSWORD) && is_same(&sink, stored_sink, SINK_PASSWORD) {
+        if is_same(&config, stored, self.plan.key(PASSWORD))
+            && is_same(&sink, stored_sink, SINK_PASSWORD)
+        {
             let status = api.get(&path(&self.sink, "/status")).await?;
             if status["connector"]["state"] != "STOPPED"
                 && failure(&self.sink, &status, RETRY).is_none()
@@ -331,12 +358,17 @@ impl Pipeline<'_> {
             }
         }
         let name = &self.plan.name;
-        if stored.as_ref().is_some_and(|it| it[TABLES] != config[TABLES]) && stored_sink.is_none() {
+        let tables_key = self.plan.key(TABLES);
+        let has_other_tables =
+            stored.as_ref().is_some_and(|it| it[tables_key] != config[tables_key]);
+        if has_other_tables && stored_sink.is_none() {
             let what = format!("connector {name} already exists, and captures other tables");
             return Err(name_taken(what, "omit --tables to replicate those tables"));
         }
         let connectors = api.get("/connectors?expand=info").await?;
-        checks::no_cycle(&connectors, &self.source, &self.target)?;
+        if let Some(source) = &self.source {
+            checks::no_cycle(&connectors, source, &self.target)?;
+        }
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         if stored_sink.is_some()
             && api.get(&path(&self.sink, "/status")).await?["connector"]["state"] == "STOPPED"
@@ -344,7 +376,7 @@ impl Pipeline<'_> {
             refuse_resumption(&mut target, &self.sink).await?;
         }
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
-        let mut source = self.connect_source().await?;
+        let source = self.connect_source().await?;
         let format = table_format(&sink);
         let is_same_format = |it: &Value| table_format(it) == format;
         let earlier = stored.as_ref().filter(|_| stored_sink.as_ref().is_some_and(is_same_format));
@@ -356,14 +388,23 @@ impl Pipeline<'_> {
             may_overwrite: self.arguments.overwrite,
             new_sink: stored_sink.is_none().then_some(&sink),
         };
-        self.checked = checks::target(&mut source, &mut target, &setup).await?;
+        let is_list_replaced = self.arguments.set.iter().any(|it| it.starts_with(tables_key));
+        let selection = unlisted::Selection {
+            sink: &self.sink,
+            tables: if is_list_replaced { &[] } else { &self.arguments.tables },
+            is_unchanged: earlier.is_some() && !has_other_tables,
+        };
+        self.checked = match source {
+            Some(mut source) => checks::target(&mut source, &mut target, &setup).await?,
+            None => unlisted::target(&mut target, &setup, &selection).await?,
+        };
         Ok(true)
     }
 
     /// Returns the sink's configuration. `stored` is the configuration of an existing connector
     /// with the same name, if any.
     fn sink_config(&self, source: &Value, stored: Option<&Value>) -> Result<Value, CliError> {
-        let (name, trail) = (&self.sink, output::plain(&source["topic.prefix"]));
+        let (name, trail) = (&self.sink, output::plain(&source[self.plan.key(TRAIL)]));
         let keys = [
             ("name", name.as_str()),
             ("connector.class", "SqlSink"),
@@ -375,7 +416,9 @@ impl Pipeline<'_> {
         let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
         let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
         config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
-        if let Some(format) = self.target.table_format(&self.source).filter(|_| stored.is_none()) {
+        if let Some(format) =
+            self.target.table_format(self.source.as_ref()).filter(|_| stored.is_none())
+        {
             config.insert(TABLE_FORMATS[1].to_owned(), format.into());
         }
         let needed = self.checked.sink_settings.iter();
@@ -387,12 +430,12 @@ impl Pipeline<'_> {
         let mut config = Value::from(config);
         let (level, is_sink_new, given) =
             (self.arguments.schema, stored.is_none(), &self.plan.given);
-        if self.is_evolution_chosen {
+        if let Some(endpoint) = self.source.as_ref().filter(|_| self.is_evolution_chosen) {
             schema::Request {
                 level,
                 is_sink_new,
                 may_bypass_links: self.may_bypass_links,
-                source: &self.source,
+                source: endpoint,
                 config: source,
                 given,
             }
@@ -444,7 +487,7 @@ impl Pipeline<'_> {
             for connector in [&self.sink, name] {
                 api.call(Method::DELETE, &path(connector, ""), None).await?;
             }
-            let trail = shell_word(&output::plain(&source["topic.prefix"]));
+            let trail = shell_word(&output::plain(&source[self.plan.key(TRAIL)]));
             let what = format!(
                 "topic {trail} holds the changes of an earlier connector, which would reach the target"
             );
@@ -472,11 +515,13 @@ impl Pipeline<'_> {
         }
         let [old_source, old_sink] =
             [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
-        capture::start(api, name, (source, PASSWORD), old_source).await.map_err(kept)?;
+        capture::start(api, name, (source, self.plan.key(PASSWORD)), old_source)
+            .await
+            .map_err(kept)?;
         if has_history
             && is_sink_new
             && has_snapshot_rows(source)
-            && !self.checked.tables.is_empty()
+            && (self.source.is_none() || !self.checked.tables.is_empty())
         {
             self.snapshot_again(api).await.map_err(kept)?;
         }
@@ -490,6 +535,9 @@ impl Pipeline<'_> {
         output::note(&format!(
             "connector {name} has run before; reading its tables again for the new target"
         ));
+        if self.source.is_none() {
+            return request_snapshots(api, name, &copies::described_tables(api, name).await?).await;
+        }
         // Requesting a partitioned table includes its partitions.
         let is_listed = |name: &TableName| self.checked.tables.iter().any(|it| it.name == *name);
         let roots = self.checked.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
@@ -509,14 +557,10 @@ impl Pipeline<'_> {
         steps.map(|step| format!("highwater {step}{at}")).join(" && ")
     }
 
-    fn summary(
-        &self,
-        api: &Api,
-        [config, sink]: [&Value; 2],
-        is_resumed: bool,
-        is_foreground: bool,
-    ) -> String {
-        let [source, target] = [&self.source, &self.target].map(|it| shell_word(&it.url(true)));
+    /// Returns the command that compares the two databases, or `None` if it cannot read the source.
+    fn verify_command(&self, [config, sink]: [&Value; 2]) -> Option<String> {
+        let endpoints = [self.source.as_ref()?, &self.target];
+        let [source, target] = endpoints.map(|it| shell_word(&it.url(true)));
         let mut verify = format!("highwater verify {source} {target}");
         let given = Some(self.arguments.tables.join(",")).filter(|it| !it.is_empty());
         let tables = given.or_else(|| config[TABLES].as_str().map(tables_of));
@@ -528,20 +572,30 @@ impl Pipeline<'_> {
         verify.extend(rules.map(|(key, value)| {
             format!(" --sink-set {}", shell_word(&format!("{key}={}", output::plain(value))))
         }));
-        let facts = [
-            ("Status", format!("highwater status{}", capture::url_flag(api))),
-            ("Verify", verify),
-            ("Remove", self.removal(api, sink)),
-        ];
+        Some(verify)
+    }
+
+    fn summary(
+        &self,
+        api: &Api,
+        [config, sink]: [&Value; 2],
+        is_resumed: bool,
+        is_foreground: bool,
+    ) -> String {
+        let mut facts = vec![("Status", format!("highwater status{}", capture::url_flag(api)))];
+        facts.extend(self.verify_command([config, sink]).map(|command| ("Verify", command)));
+        facts.push(("Remove", self.removal(api, sink)));
         let ending = match is_foreground {
             _ if self.arguments.detach => "The server continues to replicate.".to_owned(),
             true => capture::foreground_note(self.plan.form),
             false => "Ctrl-C stops the printing. The server continues to replicate.".to_owned(),
         };
-        let [source, target] = [&self.source, &self.target].map(|endpoint| {
-            let [host, port, database] = endpoint.place();
-            format!("{database} at {host}:{port}")
-        });
+        let place = |[host, port, database]: [&str; 3]| format!("{database} at {host}:{port}");
+        let [host, port] = ["database.hostname", "database.port"]
+            .map(|common| config[self.plan.key(common)].as_str().unwrap_or_default());
+        let source =
+            self.source.as_ref().map_or([host, port, &self.plan.database], Endpoint::place);
+        let [source, target] = [source, self.target.place()].map(place);
         format!(
             "{} database {source} into {target} as connectors {} and {}\n{}\n{ending}\n",
             if is_resumed { "Resumed replicating" } else { "Replicating" },
