@@ -26,7 +26,7 @@ class Switched(RealServerTest):
         rows = ", ".join(f"({n // 2}, {n})" for n in range(60))
         self.table("t", "a int NOT NULL, id int NOT NULL, PRIMARY KEY (a, id)", rows)
         self.start({"incremental.snapshot.chunk.size": "5", "streaming.fetch.size": "5"})
-        self.sql("INSERT INTO t SELECT 99, value FROM GENERATE_SERIES(100, 159)")
+        self.sql("INSERT INTO t VALUES " + ", ".join(f"(99, {n})" for n in range(100, 160)))
         self.assertEqual(self.ids("rc"), [f"r{n}" for n in range(60)] + [f"c{n}" for n in range(100, 160)])
         pages = [scanned for text, scanned in self.statements() if re.search(r"\[a\] >|UNION ALL SELECT \*", text)]
         self.assertGreater(len(pages), 20)
