@@ -119,7 +119,8 @@ class Long(RealServerTest):
         self.assertEqual(self.records(), [])
 
     def test_remedies_fit_the_platform(self):
-        for marker, procedure in (("rdsadmin", "rds_cdc_enable_db"), ("gcloud_cloudsqladmin", "gcloudsql_cdc_enable_db")):
+        procedures = {"rdsadmin": "rds_cdc_enable_db", "gcloud_cloudsqladmin": "gcloudsql_cdc_enable_db"}
+        for marker, procedure in procedures.items():
             self.use_own_double()
             self.sql(f"EXEC sys.sp_cdc_disable_db; CREATE DATABASE {marker}")
             remedy = f"EXEC msdb.dbo.{procedure} N'{self.name}'"

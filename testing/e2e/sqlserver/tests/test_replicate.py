@@ -34,8 +34,8 @@ class Replicate(SourceTest):
     def test_only_filled_tables_that_the_sink_may_write_are_an_obstacle(self):
         target = Schema.create("mysql")
         target.run("CREATE TABLE mine (id int PRIMARY KEY); INSERT INTO mine VALUES (9)")
-        self.assertRegex(self.replicate(target, code=5), r"(?s)mine already has rows.*--tables")
+        self.assertRegex(self.replicate(target, code=3), r"(?s)mine already has rows.*--tables")
         self.assertEqual(self.server.rest("GET", "/connectors"), [])
         self.replicate(target, "--tables", "t")
         self.assertEqual(target.run("SELECT note FROM t ORDER BY id").split(), ["one", "two"])
-        self.assertIn("already has rows", self.replicate(target, "--tables", "t", "--name", "second", code=5))
+        self.assertIn("already has rows", self.replicate(target, "--tables", "t", "--name", "second", code=3))

@@ -95,7 +95,8 @@ class Server:
 
     def scan(self, database: Database, delay: float = 0.0) -> None:
         switches = self.switches
-        habits = Habits(*map(bool, (switches.command_ids_per_table, switches.damages_text, switches.loses_deleted_bits)))
+        chosen = (switches.command_ids_per_table, switches.damages_text, switches.loses_deleted_bits)
+        habits = Habits(*map(bool, chosen))
         database.scan(self.now(), delay, switches.filler_interval, habits)
 
     def run_capture_jobs(self) -> None:
