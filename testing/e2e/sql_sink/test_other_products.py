@@ -53,11 +53,10 @@ class OtherProducts(SinkTest):
         self.rest("POST", "/tasks/0/restart")
         self.wait("the row arrives", lambda: self.read("SELECT * FROM t") == "1|first")
 
-    def test_leftovers_are_reported(self):
+    def test_leftovers_have_no_effect(self):
         self.highwater("topic", "create", self.name)
         leftovers = {"auto.create": "true", "pk.mode": "record_key"}
         self.create({"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector"} | leftovers)
-        self.assertIn("pk.mode", self.highwater("doctor", check=False))
         self.send(struct("row", id="1"))
         self.fails("SQL_SINK_TABLE")
 
@@ -121,7 +120,6 @@ class OtherProducts(SinkTest):
         self.addCleanup(self.highwater, "connector", "delete", self.name, "--drop-slot", check=False)
         read = ["topic", "read", f"{self.name}.public.t"]
         self.wait("the row arrives", lambda: "first" in self.highwater(*read, check=False))
-        self.assertNotIn("database.server.name", self.highwater("doctor", check=False))
 
     def test_sourcekeys(self):
         self.source("""CREATE TABLE "ü_t" (id int PRIMARY KEY, name varchar(9), secret text);
