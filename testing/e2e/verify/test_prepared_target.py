@@ -118,7 +118,7 @@ class Values(Pipeline):
     def follow_rules(self, count: int, flags: str = "") -> dict[str, int]:
         """Applies the rule that each of `count` errors prints. Returns the sink's counts of conversions."""
         for _ in range(count):
-            flags += " --sink-set " + re.findall(r"convert\.[a-z.]+=\w+", self.catch_up(flags, 1))[0]
+            flags += " --sink-set " + re.findall(r"convert\.[a-z.]+=\w+", self.catch_up(flags, 1))[-1]
         self.copy(flags)
         self.verify()
         status = self.shell(f"highwater connector status {self.sink} --output json")
