@@ -121,7 +121,7 @@ class Values(Pipeline):
             flags += " --sink-set " + re.findall(r"convert\.[a-z.]+=\w+", self.catch_up(flags, 1))[-1]
         self.copy(flags)
         self.verify()
-        status = self.shell(f"highwater connector status {self.sink} --output json")
+        status = json.dumps(self.server.rest("GET", f"/connectors/{self.sink}/status"))
         return {name: int(number) for name, number in re.findall(r'"converted_(\w+)": ?"?(\d+)', status)}
 
     def test_printed_rules_for_postgres(self) -> None:
