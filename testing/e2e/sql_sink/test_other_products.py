@@ -57,6 +57,9 @@ class OtherProducts(SinkTest):
         self.highwater("topic", "create", self.name)
         leftovers = {"auto.create": "true", "pk.mode": "record_key"}
         self.create({"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector"} | leftovers)
+        validate = "/connector-plugins/JdbcSinkConnector/config/validate"
+        verdict = self.server.rest("PUT", validate, self.rest("GET", "/config"))
+        self.assertIn("pk.mode", json.dumps(verdict["highwater"]["warnings"]))
         self.send(struct("row", id="1"))
         self.fails("SQL_SINK_TABLE")
 

@@ -284,7 +284,10 @@ fn multiply(
         settings: first.settings.clone(),
         tasks: [first].into_iter().chain(others).map(TaskPlan::Sink).collect(),
         stored,
-        without_effect: without_effect(properties, &[keys::worker_keys(), sink_keys()].concat()),
+        without_effect: without_effect(
+            properties,
+            &[keys::worker_keys(), sink_keys(), connector.config().keys().to_vec()].concat(),
+        ),
         warning: None,
     })
 }
