@@ -141,7 +141,8 @@ impl<'s, 'a> BulkDelete<'s, 'a> {
         let table = &self.step.binding.name;
         let (mut statements, mut shared, mut expected) = (Vec::new(), Vec::new(), 0);
         for (at, (row, wanted)) in self.rows.iter().zip(&self.wanted).enumerate() {
-            if copies.get(&at).is_some_and(|copies| copies > wanted) {
+            // A row without a count may equal an earlier row in MySQL, as 1.00 equals 1.0.
+            if copies.get(&at).is_none_or(|copies| copies > wanted) {
                 let sql =
                     format!("DELETE FROM {table} WHERE {} LIMIT {wanted}", finds(self.step, row));
                 statements.push(Statement { count: Count::Found(*wanted), ..sql.into() });

@@ -55,11 +55,12 @@ impl Applier {
     /// Applies row changes. If a record is rejected, the transaction is left as it was before the
     /// call.
     pub(super) async fn write_rows(&mut self, entries: &[Entry]) -> Result<()> {
-        if let Some(waiting) = &mut self.waiting
+        if let Some(waiting) = &self.waiting
             && entries.iter().any(|entry| waiting.is_changed_by(entry))
         {
             let [entry] = entries else { return Err(split()) };
-            if waiting.absorb(entry) {
+            self.make_room(entry).await?;
+            if self.waiting.as_mut().is_some_and(|waiting| waiting.absorb(entry)) {
                 self.counts.rows += 1;
                 return Ok(());
             }

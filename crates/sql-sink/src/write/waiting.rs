@@ -13,11 +13,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use highwater_connector::{ConnectorError, Retry, TopicPartition};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
 use super::apply::Applier;
-use crate::error::{Result, bad_record};
+use crate::error::{Result, bad_record, code, stop};
 use crate::record::{Action, Row, TableName};
 use crate::sql::whole_row::{self, Values};
 use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
@@ -299,6 +300,49 @@ impl Applier {
         }
         self.counts.rows += 1;
         Ok(true)
+    }
+
+    /// Prepares for an update that gives a waiting row another identity. Removes the target's row
+    /// with the new key, which a newer snapshot has written.
+    pub(super) async fn make_room(&mut self, entry: &Entry) -> Result<()> {
+        let (Some(waiting), Some((binding, Action::Update { before: Some(old), after, .. }))) =
+            (&self.waiting, entry.action())
+        else {
+            return Ok(());
+        };
+        let (old_id, new_id) = (RowId::of(binding, old), RowId::of(binding, after));
+        if old_id == new_id || !waiting.rows.contains_key(&old_id) {
+            return Ok(());
+        }
+        let conflict = || {
+            bad_record(format!("two rows of table {} violate a unique index", binding.table.name))
+        };
+        if binding.shape.key.is_empty() {
+            // Equal rows without a key have one identity, so one of them would be lost.
+            return if waiting.rows.contains_key(&new_id) { Err(conflict()) } else { Ok(()) };
+        }
+        let sql = whole_row::select(self.settings.engine(), &binding.table, &new_id.key);
+        let is_occupied = self.target.query(&sql).await?.iter().any(|fields| {
+            has_exact_key(&binding.table, &whole_row::parse(&binding.table, fields), &new_id.key)
+        });
+        if is_occupied && !self.take_out(binding, vec![after]).await? {
+            return Err(conflict());
+        }
+        Ok(())
+    }
+
+    /// Stops the task if rows of `partition` wait in the target although this task cannot insert them.
+    pub(super) async fn reject_abandoned_rows(&mut self, partition: &TopicPartition) -> Result<()> {
+        if self.waiting.is_some()
+            || self.target.waiting_rows::<IgnoredAny>(partition).await?.1.is_empty()
+        {
+            return Ok(());
+        }
+        Err(stop(
+            code::TABLE,
+            "rows wait in the target for a unique value, and this task cannot insert them",
+            "set unique.checks.deferred=true, and tasks.max to the number of partitions",
+        ))
     }
 
     /// Deletes rows without changing any other table. Returns false if the target does not allow that.

@@ -86,6 +86,9 @@ impl Writer {
         let (mut pending, mut received) = (Vec::new(), 0);
         self.check_copies().await?;
         self.report_defects().await?;
+        for partition in self.checkpoints.keys() {
+            self.applier.reject_abandoned_rows(partition).await?;
+        }
         self.applier.load_waiting().await?;
         self.report_waiting_rows();
         loop {
