@@ -93,6 +93,12 @@ class Forms(UrlTest):
         self.assertEqual(self.printed(f"mysql2:///{name}")["database.hostname"], f"{server.folder}/socket")
         self.assertIn("All tables are equal", self.call("highwater", "verify", f"mysql2:///{name}", target.url()))
 
+    def test_an_option_file_does_not_weaken_tls(self) -> None:
+        self.write(".my.cnf", "[client]\nskip-ssl\n")
+        self.assertEqual(self.printed("mysql://u@h/d?ssl-ca=/ca.pem")["database.ssl.mode"], "verify_ca")
+        self.write(".my.cnf", "[client]\nssl-cipher=AES256-SHA\n")
+        self.assertEqual(self.printed("mysql://u@h/d?ssl-mode=required")["database.ssl.mode"], "required")
+
     def test_the_strings_of_drivers_and_providers(self) -> None:
         for url, key, value in [
             ("psql 'postgresql://u:s3cret@h/d?sslmode=require&channel_binding=require'", "channel.binding", "require"),
@@ -102,6 +108,8 @@ class Forms(UrlTest):
             ("Server=h;Database=d;Port=5432;User Id=u;Password=s3cret x;Ssl Mode=Require;", "sslmode", "require"),
             ("psql -h h -p 5433 -d d -U u", "port", "5433"),
             ("jdbc:mysql://h/d?user=u&password=s3cret&useSSL=true&requireSSL=false", "ssl.mode", "required"),
+            ("jdbc:mysql://h/d?user=u&sslMode=PREFERRED&useSSL=true", "ssl.mode", "required"),
+            ("jdbc:postgresql://h/d?user=u&sslmode=prefer&ssl=true", "sslmode", "require"),
             ('mysql://u@h/d?ssl={"rejectUnauthorized":true}', "ssl.mode", "verify_identity"),
             ("mysql+pymysql://u@/d?unix_socket=/a/b&charset=utf8mb4", "hostname", "/a/b"),
             ("mysql://u@(/a/b)/d?useLocalSessionState=true&namedPlaceholders=true", "hostname", "/a/b"),

@@ -158,10 +158,10 @@ fn add_client_defaults(
             }
         }
     }
-    // MYSQL_PWD is more likely to be right than the password of another user.
+    // The file's password is for the file's user. For a user in the URL, MYSQL_PWD comes first.
     let is_other_user =
         all.get("user").zip(defaults.get("user")).is_some_and(|(own, other)| own != other);
-    if is_other_user && client.variable("MYSQL_PWD").is_some() {
+    if is_other_user || all.contains_key("user") && client.variable("MYSQL_PWD").is_some() {
         defaults.remove("password");
     }
     for (name, variable) in [
@@ -185,12 +185,30 @@ fn add_client_defaults(
     const MODES: [&str; 7] =
         ["ssl-mode", "ssl", "skip-ssl", "require-ssl", "verify-ca", "verify-identity", "sslaccept"];
     if MODES.iter().any(|name| all.contains_key(name)) {
-        defaults.retain(|name, _| !["ssl-mode", "ssl", "skip-ssl"].contains(name));
+        const TUNING: [&str; 5] = ["ssl-capath", "ssl-crl", "ssl-cipher", "ssl-fp", "tls-version"];
+        defaults.retain(|name, _| {
+            !["ssl-mode", "ssl", "skip-ssl"].contains(name) && !TUNING.contains(name)
+        });
     }
+    // A file that was written for a local server must not turn TLS off for every other server.
+    defaults.retain(|name, value| !weakens_tls(name, value));
+    check(&defaults).map_err(|reason| {
+        format!("{reason} (in the option file; an ssl-mode in the URL overrides it)")
+    })?;
     for (name, value) in defaults {
         all.entry(name).or_insert(value);
     }
     Ok(())
+}
+
+/// Returns true if a setting allows a connection without TLS.
+fn weakens_tls(name: &str, value: &str) -> bool {
+    match name {
+        "skip-ssl" => true,
+        "ssl" => flag(value) == Some(false),
+        "ssl-mode" => ["disabled", "preferred"].contains(&value.to_ascii_lowercase().as_str()),
+        _ => false,
+    }
 }
 
 /// Rejects the settings that Highwater does not implement.
@@ -217,11 +235,14 @@ fn check(all: &Parameters) -> Result<(), String> {
 }
 
 /// Returns the value of `database.ssl.mode`, or an empty string for the default. An explicit mode
-/// overrides the switches of older drivers.
+/// overrides the switches of older drivers, except that `ssl=true` tightens `preferred`.
 fn ssl_mode(all: &Parameters) -> Result<String, String> {
     let text = |name: &str| all.get(name).map(|it| it.to_ascii_lowercase()).unwrap_or_default();
     let is_on = |name: &str| flag(&text(name)) == Some(true);
     let explicit = text("ssl-mode");
+    if explicit == "preferred" && is_on("ssl") {
+        return Ok("required".to_owned());
+    }
     if SslMode::NAMES.contains(&explicit.as_str()) {
         return Ok(explicit);
     }

@@ -94,7 +94,11 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
                 let mode =
                     flag(value).map_or(value.as_str(), |on| if on { "require" } else { "disable" });
                 // A switch never weakens an explicit mode.
-                if !url.parameters.iter().any(|(other, _)| normalized(other) == "sslmode") {
+                let is_optional =
+                    all.get("sslmode").is_some_and(|it| it == "allow" || it == "prefer");
+                if is_optional && mode == "require"
+                    || !url.parameters.iter().any(|(other, _)| normalized(other) == "sslmode")
+                {
                     all.insert("sslmode", mode.to_owned());
                 }
             }

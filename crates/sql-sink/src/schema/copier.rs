@@ -1,6 +1,6 @@
 //! The steps of `highwater replicate` and `highwater cutover` that create the target's schema.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::ConnectorError;
 use highwater_database::ReadOnlySession;
@@ -19,6 +19,11 @@ use crate::error::{Result, code, stop};
 use crate::record::{TableName, target_table};
 use crate::settings::Settings;
 use crate::target::Target;
+
+/// Lists the routines and views of a PostgreSQL database as `SCHEMA.NAME`.
+const ROUTINES_AND_VIEWS: &str = "SELECT nspname || '.' || proname FROM pg_proc \
+    JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname <> 'pg_catalog' \
+    UNION SELECT schemaname || '.' || viewname FROM pg_views";
 
 /// The point of a pipeline's life at which its outstanding definitions are created.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -200,15 +205,18 @@ impl Copier {
     }
 
     async fn store_pipeline(&self, runner: &mut Runner<'_>) -> Result<()> {
-        let mut dumped = runner.store().pipeline().await?.dumped;
+        let Pipeline { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
+        if let (Some(entries), None) = (&self.entries, &preexisting) {
+            let names: BTreeSet<_> = entries.iter().filter_map(Entry::replaceable_name).collect();
+            let existing = runner.target.query(ROUTINES_AND_VIEWS).await?.into_iter().flatten();
+            preexisting = Some(existing.filter(|name| names.contains(name)).collect());
+        }
         let can_block = |entry: &&Entry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
         };
         dumped.extend(self.entries.iter().flatten().filter(can_block).map(Entry::key));
-        runner
-            .store()
-            .set_pipeline(&Pipeline { has_all_columns: !self.selection.has_column_rules, dumped })
-            .await
+        let has_all_columns = !self.selection.has_column_rules;
+        runner.store().set_pipeline(&Pipeline { has_all_columns, dumped, preexisting }).await
     }
 
     /// Creates everything that the target still lacks, and returns what remains left out. The
@@ -262,7 +270,15 @@ impl Copier {
                 Phase::Never => false,
             };
             script = Script::of_dump(entries, links);
-            script.after = entries.iter().filter(is_due).flat_map(Entry::repeated).collect();
+            let preexisting = runner.store().pipeline().await?.preexisting.unwrap_or_default();
+            script.after.clear();
+            for entry in entries.iter().filter(is_due) {
+                if entry.replaceable_name().is_some_and(|name| preexisting.contains(&name)) {
+                    script.omissions.push(entry.kept_in_target());
+                } else {
+                    script.after.extend(entry.repeated());
+                }
+            }
             script.at_cutover.retain(|_| !is_cutover);
             script.omissions.extend(
                 outcome.omissions.into_iter().filter(|own| own.reason != Reason::AtCutover),

@@ -1,6 +1,7 @@
 //! Splits the output of `pg_dump --schema-only` into objects, and decides when each is created.
 
 use super::changes::Change;
+use super::model::{Omission, Reason};
 
 const HEADER: &str = "\n--\n-- Name: ";
 const TRAILER: &str = "\n--\n-- PostgreSQL database dump complete";
@@ -44,6 +45,26 @@ impl Entry {
             &self.name,
             self.sql.clone(),
         )
+    }
+
+    /// Returns `SCHEMA.NAME` of a routine or view, without a routine's arguments.
+    pub(super) fn replaceable_name(&self) -> Option<String> {
+        let name = match self.kind.as_str() {
+            "FUNCTION" | "PROCEDURE" => self.name.rsplit_once('(')?.0,
+            "VIEW" => self.name.as_str(),
+            _ => return None,
+        };
+        Some(format!("{}.{name}", self.schema))
+    }
+
+    /// Returns the report that the target keeps its own object of this name.
+    pub(super) fn kept_in_target(&self) -> Omission {
+        Omission {
+            reason: Reason::Rejected("the target has its own object of this name".to_owned()),
+            kind: self.kind.to_lowercase(),
+            name: self.name.clone(),
+            definition: self.sql.clone(),
+        }
     }
 
     /// Returns the statements that create the object, or update it if it exists.

@@ -20,6 +20,9 @@ pub(super) struct Pipeline {
     pub(super) has_all_columns: bool,
     /// The objects that came from `pg_dump`, by `Entry::key`.
     pub(super) dumped: BTreeSet<String>,
+    /// The routines and views, as `SCHEMA.NAME`, that the target had before the dump was applied.
+    /// They are never replaced.
+    pub(super) preexisting: Option<BTreeSet<String>>,
 }
 
 /// A target table that Highwater has created.

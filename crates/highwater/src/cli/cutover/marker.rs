@@ -47,6 +47,11 @@ pub(super) struct Marker {
 }
 
 impl Marker {
+    /// Returns true if the cut-over has stopped the sink for good, and the pipeline still exists.
+    pub(super) fn is_final(&self) -> bool {
+        (Phase::Stopped..=Phase::Removing).contains(&self.phase)
+    }
+
     /// Reads the markers of all pipelines into a database.
     pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Self>, CliError> {
         if target.engine == Engine::Postgres
@@ -94,9 +99,7 @@ impl Marker {
 
 /// Fails if a cut-over has stopped the sink, because its target may be a live database.
 pub(crate) async fn refuse_resumption(target: &mut Database, sink: &str) -> Result<(), CliError> {
-    let is_final = |marker: &Marker| {
-        marker.sink == sink && (Phase::Stopped..=Phase::Removing).contains(&marker.phase)
-    };
+    let is_final = |marker: &Marker| marker.sink == sink && marker.is_final();
     if !Marker::read_all(target).await?.iter().any(is_final) {
         return Ok(());
     }

@@ -83,6 +83,9 @@ impl Cutover<'_> {
     async fn run(&mut self) -> Result<(), CliError> {
         let connectors = Connector::all(&self.api.get("/connectors?expand=info").await?);
         let pipelines = Pipeline::between(&connectors, &self.source, &self.target);
+        if let Ok(pipeline) = self.choose(&pipelines) {
+            self.target.keep_schema_of(&pipeline.sink.config);
+        }
         let markers = Marker::read_all(&mut self.connect_target().await?).await?;
         if self.arguments.finish {
             return self.finish(&connectors, &pipelines, markers).await;
@@ -90,9 +93,15 @@ impl Cutover<'_> {
         let pipeline = self.choose(&pipelines)?;
         let marker = markers.into_iter().find(|marker| marker.sink == pipeline.sink.name);
         let is_stopped = self.is_sink_stopped(pipeline).await?;
+        let was_live = marker.as_ref().is_some_and(Marker::is_final);
         let marker = match marker.filter(|marker| is_stopped && marker.phase <= Phase::Done) {
             Some(marker) => marker,
-            None => self.prepare(pipeline).await?,
+            None => match self.prepare(pipeline, was_live).await {
+                Err(error) if was_live && error.code == "VERIFY_DIFFERENT" => {
+                    return Err(self.protect_live_target(pipeline, error).await?);
+                }
+                prepared => prepared?,
+            },
         };
         self.switch(pipeline, marker).await?;
         for other in pipelines.iter().filter(|other| other.sink.name != pipeline.sink.name) {
@@ -136,8 +145,38 @@ impl Cutover<'_> {
         ))
     }
 
+    /// Stops a sink that was resumed after a cut-over, and returns `error` without its advice to
+    /// request a snapshot, which would remove the rows that applications wrote to the target.
+    async fn protect_live_target(
+        &self,
+        pipeline: &Pipeline,
+        error: CliError,
+    ) -> Result<CliError, CliError> {
+        self.stop_sink(pipeline).await?;
+        let [source, sink] = [&pipeline.source.name, &pipeline.sink.name].map(|it| shell_word(it));
+        let at = capture::url_flag(self.api);
+        Ok(error.kept("the target, which has the source's changes; the sink is stopped").remedy(
+            format!(
+                "rows that applications wrote to the target since the earlier cut-over differ from the source. \
+                 To keep them, remove the pipeline:\n    \
+                 highwater connector delete {sink}{at} && highwater connector delete {source} --drop-slot{at}"
+            ),
+        ))
+    }
+
+    /// Stops the sink, and waits until its tasks have ended.
+    async fn stop_sink(&self, pipeline: &Pipeline) -> Result<(), CliError> {
+        let path = path(&pipeline.sink.name, "/stop");
+        through_outage(async || self.api.call(Method::PUT, &path, None).await).await?;
+        while !self.is_sink_stopped(pipeline).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Waits for the target to catch up, and prepares and verifies it while the sink runs.
-    async fn prepare(&mut self, pipeline: &Pipeline) -> Result<Marker, CliError> {
+    /// `was_live` says that an earlier cut-over has released the target to applications.
+    async fn prepare(&mut self, pipeline: &Pipeline, was_live: bool) -> Result<Marker, CliError> {
         let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
         if let mode @ ("history" | "soft_delete") = sink.setting("write.mode").as_str() {
             let what = format!(
@@ -150,8 +189,8 @@ impl Cutover<'_> {
             ));
         }
         self.connect_source().await?;
-        // A marker beside a running sink is from a cut-over that was abandoned.
-        if !self.is_sink_stopped(pipeline).await? {
+        // Any other marker beside a running sink is from a cut-over that was abandoned.
+        if !was_live && !self.is_sink_stopped(pipeline).await? {
             Marker::remove(&self.target, &sink.name).await?;
         }
         let copies = Copies::new(&mut self.target, &source.config, &sink.config);
@@ -195,10 +234,7 @@ impl Cutover<'_> {
             through_outage(async || api.call(Method::PUT, &path(sink, verb), None).await).await
         };
         if marker.phase == Phase::Verified {
-            request("/stop").await?;
-            while !self.is_sink_stopped(pipeline).await? {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+            self.stop_sink(pipeline).await?;
             match self.refuse_changes(pipeline, marker.offset).await {
                 Err(error) if error.code == changes::CHANGED => {
                     request("/resume").await?;
@@ -214,7 +250,15 @@ impl Cutover<'_> {
         }
         if marker.phase == Phase::Stopped {
             self.connect_source().await?;
-            self.finish_schema(pipeline, Stage::Cutover).await?;
+            let rejected = self.finish_schema(pipeline, Stage::Cutover).await?;
+            if !rejected.is_empty() {
+                let what = format!("the target rejected {}", rejected.join(", "));
+                if self.arguments.strict {
+                    let remedy = format!("fix the cause in the warning above, then {RETRY}");
+                    return Err(refused(&what, remedy).kept("the sink, which is stopped"));
+                }
+                self.warn(&format!("{what}; create these before applications use the target"));
+            }
             marker.phase = Phase::Done;
             marker.store(&self.target).await?;
         }

@@ -66,10 +66,14 @@ impl Cutover<'_> {
         let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
         let wanted: BTreeSet<_> = lineages.map(|name| names.of(name)).collect();
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
-        let copies: Vec<_> = existing.filter(|name| wanted.contains(name)).collect();
+        let (copies, others): (Vec<_>, Vec<_>) = existing.partition(|name| wanted.contains(name));
+        let sinks = verify::sinks_of(&mut sessions.target).await;
+        let owns_target = others.iter().all(|name| name.table.starts_with("highwater_"))
+            && sinks.iter().all(|sink| *sink == pipeline.sink.name);
 
         self.set_counters(&mut sessions, scope).await?;
-        let fingerprint = self.copy_large_objects(&mut sessions, scope, &options, pipeline).await?;
+        let fingerprint =
+            self.copy_large_objects(&mut sessions, scope, &options, owns_target).await?;
         self.check_foreign_keys(&mut sessions.target, &copies).await?;
         self.refresh_statistics(&mut sessions.writer, &copies).await?;
         drop(sessions);
@@ -78,18 +82,19 @@ impl Cutover<'_> {
         Ok(fingerprint)
     }
 
-    /// Creates the definitions that `highwater replicate` has left for this stage.
+    /// Creates the definitions that `highwater replicate` has left for this stage. Returns the
+    /// names of those that the target rejected.
     pub(super) async fn finish_schema(
         &self,
         pipeline: &Pipeline,
         stage: Stage,
-    ) -> Result<(), CliError> {
+    ) -> Result<Vec<String>, CliError> {
         match Schema::of(
             [&self.source, &self.target],
             [&pipeline.source.config, &pipeline.sink.config],
         ) {
             Some(schema) => schema.finish(stage).await,
-            None => Ok(()),
+            None => Ok(Vec::new()),
         }
     }
 
@@ -143,7 +148,7 @@ impl Cutover<'_> {
         Sessions { source, target, writer }: &mut Sessions,
         scope: Scope<'_>,
         options: &Options,
-        pipeline: &Pipeline,
+        may_replace: bool,
     ) -> Result<Option<String>, CliError> {
         if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
             return Ok(None);
@@ -154,8 +159,6 @@ impl Cutover<'_> {
         if total == 0 && !scope.is_whole {
             return Ok(None);
         }
-        let sinks = verify::sinks_of(target).await;
-        let may_replace = sinks.iter().all(|sink| *sink == pipeline.sink.name);
         let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
             .await
         {

@@ -259,7 +259,7 @@ impl Pipeline<'_> {
         let finishing = async {
             goal.reach(api, names).await?;
             match &schema {
-                Some(schema) => schema.finish(Stage::CaughtUp).await,
+                Some(schema) => schema.finish(Stage::CaughtUp).await.map(drop),
                 None => Ok(()),
             }
         };

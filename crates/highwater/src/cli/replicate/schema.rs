@@ -266,11 +266,13 @@ impl Schema {
     }
 
     /// Creates everything that is outstanding at `stage`, and lists what is left out. The target
-    /// must have caught up.
-    pub(crate) async fn finish(&self, stage: Stage) -> Result<(), CliError> {
+    /// must have caught up. Returns the kind and name of each object that the target rejected.
+    pub(crate) async fn finish(&self, stage: Stage) -> Result<Vec<String>, CliError> {
         let omissions = self.copier().await?.finish(stage).await.map_err(failed)?;
+        let rejected = omissions.iter().filter(|own| matches!(own.reason, Reason::Rejected(_)));
+        let rejected = rejected.map(|own| format!("{} {}", own.kind, own.name)).collect();
         self.report(omissions);
-        Ok(())
+        Ok(rejected)
     }
 
     fn report(&self, mut omissions: Vec<Omission>) {
