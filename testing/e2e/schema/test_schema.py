@@ -166,6 +166,13 @@ class EmptyTarget(ReplicateTest):
         self.replicate(source, url)
         self.assert_same(source, target, "TABLE sale", "TABLE totals", 'TABLE "Odd name".visit_2')
 
+    def test_a_function_of_the_target_is_not_replaced(self) -> None:
+        source, target = self.databases("postgres", "postgres")
+        for database, value in ((source, 1), (target, 2)):
+            database.run(f"CREATE FUNCTION answer() RETURNS int LANGUAGE sql AS 'SELECT {value}'")
+        self.assertIn("its own object of this name", self.start(source, target, FULL))
+        self.assertEqual(target.run("SELECT answer()"), "2")
+
     def test_the_cutover_creates_what_the_user_could_not_bypass(self) -> None:
         source, target = self.databases("postgres", "postgres")
         url = self.owner(target)

@@ -286,6 +286,27 @@ class Long(CutoverTest):
         self.assertEqual(target.run("SELECT array_agg(oid ORDER BY oid) FROM pg_largeobject_metadata"), "{1,2}")
         self.command("cutover", source, target, "--finish")
 
+    def test_the_large_objects_of_other_tables_are_kept(self) -> None:
+        source, target = self.shop()
+        number = source.run("SELECT photo FROM customers WHERE id = 2")
+        target.run(f"CREATE TABLE documents AS SELECT lo_from_bytea({number}, 'own') AS body")
+        self.assertIn(f"another large object {number}", self.command("cutover", source, target, "", 3))
+        self.assertEqual(target.run("SELECT encode(lo_get(body), 'escape') FROM documents"), "own")
+
+    def test_a_second_cutover_keeps_the_rows_of_applications(self) -> None:
+        source, target = self.shop()
+        self.command("cutover", source, target)
+        target.run("INSERT INTO orders VALUES (100, 1)")
+        source.run("DELETE FROM orders WHERE id = 1")
+        printed = self.command("cutover", source, target, "--finish", 3)
+        _, applying, _ = re.findall(r"^    (highwater .*)", printed, re.MULTILINE)
+        printed = self.shell(f"export PGPASSWORD={PASSWORD}; {applying}", 1)
+        self.assertNotIn("still the live database", printed)
+        self.assertEqual(self.sink_state(source), "STOPPED")
+        [removal] = re.findall(r"^    (highwater connector delete .*)", printed, re.MULTILINE)
+        self.shell(removal)
+        self.assertEqual(target.run("SELECT array_agg(id ORDER BY id) FROM orders"), "{2,100}")
+
     def test_the_first_copy_has_an_estimate(self) -> None:
         source, target = Schema.create("mysql"), Schema.create("postgres")
         digits = " UNION ALL ".join(f"SELECT {digit} AS n" for digit in range(10))

@@ -113,6 +113,12 @@ class Constraints(Pipeline):
                 INSERT INTO t VALUES (7, 'a', 0.1), (7, 'A ', 0.1);
                 DELETE FROM t WHERE n < 10 AND note = 'A'; COMMIT""")
 
+    def test_deletes_without_a_key_of_numbers_that_mysql_finds_equal(self) -> None:
+        self.prepare("postgres mysql", """CREATE TABLE t (n numeric); ALTER TABLE t REPLICA IDENTITY FULL;
+            INSERT INTO t VALUES (1.0), (1.00), (1.0); INSERT INTO t SELECT generate_series(2, 50)""")
+        self.copy()
+        self.change("DELETE FROM t WHERE ctid <> '(0,1)'")
+
 
 class Values(Pipeline):
     def follow_rules(self, count: int, flags: str = "") -> dict[str, int]:

@@ -1,7 +1,9 @@
 //! Copies PostgreSQL's large objects under their own numbers.
 
 use highwater_database::WritableSession;
-use highwater_verify::{Database, LargeObject, LargeObjectPage, LargeObjectSelection};
+use highwater_verify::{
+    Database, Engine, LargeObject, LargeObjectPage, LargeObjectSelection, TableName,
+};
 use ring::digest::{Context, SHA256};
 
 use super::refused;
@@ -92,4 +94,19 @@ pub(super) async fn copy(
         previous = Some(page);
     }
     Ok(Copied { written, fingerprint: hash.text() })
+}
+
+/// Returns true if one of `tables` has a column that can refer to a large object.
+pub(super) async fn are_used_by(
+    database: &mut Database,
+    tables: &[TableName],
+) -> Result<bool, CliError> {
+    if database.engine != Engine::Postgres {
+        return Ok(false);
+    }
+    let sql = "SELECT DISTINCT nspname, relname FROM pg_attribute JOIN pg_class c ON c.oid = attrelid \
+               JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_type t ON t.oid = atttypid \
+               WHERE attnum > 0 AND 'oid'::regtype::oid IN (t.oid, typbasetype, typelem)";
+    let users = database.rows(sql).await?;
+    Ok(tables.iter().any(|name| users.contains(&vec![name.schema.clone(), name.table.clone()])))
 }

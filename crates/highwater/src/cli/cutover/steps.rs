@@ -68,8 +68,8 @@ impl Cutover<'_> {
         let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
         let (copies, others): (Vec<_>, Vec<_>) = existing.partition(|name| wanted.contains(name));
         let sinks = verify::sinks_of(&mut sessions.target).await;
-        let owns_target = others.iter().all(|name| name.table.starts_with("highwater_"))
-            && sinks.iter().all(|sink| *sink == pipeline.sink.name);
+        let owns_target = sinks.iter().all(|sink| *sink == pipeline.sink.name)
+            && !large_objects::are_used_by(&mut sessions.target, &others).await?;
 
         self.set_counters(&mut sessions, scope).await?;
         let fingerprint =
