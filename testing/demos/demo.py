@@ -188,7 +188,7 @@ class Demo:
         least = CUSTOMERS + 3 + self.rng.randrange(20_000)
         wait_until("the trail grows", lambda: self.trail_end() > least, 60, every=0.005)
         self.kill_server(patience=0.2)
-        self.wait_for("the snapshot is complete", 180, lambda: len(self.watch.ended) == 3)
+        self.wait_for_snapshot(3)
         if len(self.watch.points[BIG_TABLE]) < 2:
             raise RuntimeError(f"{BIG_TABLE} was read whole before it could be killed: it needs more rows")
         detail(f"snapshot complete: {self.watch.rows} rows came, and {BIG_TABLE} was resumed after its last row")
@@ -290,6 +290,13 @@ class Demo:
     def committed(self):
         """Transactions that stand in the ledger."""
         return int(self.killer.session.run("SELECT count(*) FROM ledger;")[0])
+
+    def wait_for_snapshot(self, tables):
+        """Waits until that many tables are complete. Gives up only if no row arrives for three minutes."""
+        while len(self.watch.ended) < tables:
+            seen = self.watch.rows, len(self.watch.ended)
+            self.wait_for("the snapshot continues", 180, lambda: (self.watch.rows, len(self.watch.ended)) != seen)
+            time.sleep(0.02)
 
     def wait_for(self, what, seconds, condition, every=0.02):
         """Waits while the client's file grows and everybody lives."""

@@ -114,7 +114,7 @@ class MySqlDemo(Demo):
         least = CUSTOMERS + 5_000 + self.rng.randrange(10_000)
         wait_until("the trail grows", lambda: self.trail_end() > least, 60, every=0.005)
         self.kill_server(patience=0)
-        self.wait_for("the snapshot is complete", 180, lambda: len(self.watch.ended) == len(CAPTURED))
+        self.wait_for_snapshot(len(CAPTURED))
         detail(f"snapshot complete: {self.watch.rows} rows came")
 
     def committed(self) -> int:
