@@ -63,7 +63,10 @@ async fn all_prerequisites_are_reported_at_once_and_their_sql_is_enough() {
     let run = || foreground(&dir, &url, &["--count", "5", "--output", "json"]).output().unwrap();
 
     let failed = run();
-    let error: Value = serde_json::from_slice(&failed.stderr).unwrap();
+    // A server that starts slowly reports its progress before the error.
+    let printed = String::from_utf8_lossy(&failed.stderr);
+    let start = printed.find('{').unwrap();
+    let error: Value = serde_json::from_str(&printed[start..]).unwrap();
     assert!(error["error"]["what"].as_str().unwrap().contains("6 reasons"), "{error}");
     assert!(failed.status.code() == Some(1) && !text(&failed).contains("p@ss"));
     let created = "SELECT count(*) FROM pg_publication";
