@@ -170,7 +170,7 @@ class EmptyTarget(ReplicateTest):
         source, target = self.databases("postgres", "postgres")
         for database, value in ((source, 1), (target, 2)):
             database.run(f"CREATE FUNCTION answer() RETURNS int LANGUAGE sql AS 'SELECT {value}'")
-        self.assertIn("its own object of this name", self.start(source, target, FULL))
+        self.assertIn("its own object of this name", self.replicate(source, target, FULL))
         self.assertEqual(target.run("SELECT answer()"), "2")
 
     def test_the_cutover_creates_what_the_user_could_not_bypass(self) -> None:
