@@ -7,18 +7,24 @@ set -euo pipefail
 cd "$(dirname "$0")/../../../.."
 
 pom=testing/support/servers/debezium${1:+/$1}/pom.xml
-folder=$PWD/target/debezium${1:+-$1}
-if ! cmp -s "$pom" "$folder/pom.xml" || [ ! -s "$folder/classpath" ]; then
-    mkdir -p "$folder"
+mkdir -p "target/debezium${1:+-$1}"
+# Clones can share `target` through a link, so the classpath must not lead through one clone.
+folder=$(realpath "target/debezium${1:+-$1}")
+
+is_current() {
+    cmp -s "$pom" "$folder/pom.xml" && [ "$(cat "$folder/classpath" 2>/dev/null)" = "$folder/lib/*" ]
+}
+
+if ! is_current; then
     # Two tests may come here at once.
     exec 9>"$folder/../maven.lock"
     flock 9
-    if ! cmp -s "$pom" "$folder/pom.xml" || [ ! -s "$folder/classpath" ]; then
+    if ! cmp -s "$pom" "$folder/pom.xml"; then
         rm -rf "$folder/lib"
         mvn -B -ntp -q -f "$pom" dependency:copy-dependencies \
             -DoutputDirectory="$folder/lib" -DincludeScope=runtime >&2
-        printf '%s' "$folder/lib/*" >"$folder/classpath"
         cp "$pom" "$folder/pom.xml"
     fi
+    is_current || printf '%s' "$folder/lib/*" >"$folder/classpath"
 fi
 echo "$folder/classpath"
