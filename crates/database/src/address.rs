@@ -13,7 +13,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_mins(10);
 pub enum Address {
     /// A PostgreSQL database.
     Postgres(postgres::Login),
-    /// A MySQL or MariaDB server, and the name of the database. A new connection has not selected it.
+    /// A login for a MySQL or MariaDB server, and a database name. Connecting does not select that
+    /// database automatically.
     MySql(mysql::Login, String),
 }
 

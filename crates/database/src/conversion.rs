@@ -75,7 +75,8 @@ pub struct Rules {
     pub infinities: Infinities,
     /// The value of `convert.long.decimals`.
     pub long_decimals: LongDecimals,
-    /// Whether MySQL's `tinyint(1)` is a boolean, which is true for every number except 0.
+    /// Whether MySQL's `tinyint(1)` values are converted to booleans. Every number except 0 becomes
+    /// true.
     pub tinyint_as_boolean: bool,
     /// Whether the trailing spaces of a `char(n)` value are removed for a column of another type.
     pub trims_padding: bool,
@@ -112,7 +113,8 @@ impl Rules {
         }
     }
 
-    /// Returns a JSON document as the rules store it in PostgreSQL's `jsonb` or MySQL's `json`.
+    /// Applies the conversion rules to a JSON document, and returns the text to store in
+    /// PostgreSQL's `jsonb` or MySQL's `json`.
     pub fn converted_json(&self, document: &str, target: Engine) -> String {
         match (target, self.nul.replacement()) {
             (Engine::Postgres, Some(replacement)) => replace_json_nul(document, replacement),

@@ -15,7 +15,7 @@ pub type FuzzEntry = (&'static str, fn(&[u8]));
 pub const ENTRIES: &[FuzzEntry] =
     &[("database-url", url), ("startup-options", options), ("client-files", client_files)];
 
-/// The password in the corpus.
+/// The password that the fuzzing corpus uses in its sample inputs.
 const SECRET: &str = "s3cret";
 
 fn url(input: &[u8]) {

@@ -24,7 +24,7 @@ const POSTGRES_SETTINGS: &str = "\
     SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL TimeZone = 'UTC'; \
     SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex";
 
-/// The transaction modes of a session that only reads, and of one that writes.
+/// The transaction mode of a read-only session.
 const READ_ONLY: &str = "TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY";
 const READ_WRITE: &str = "TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE";
 
@@ -48,7 +48,8 @@ pub enum Cause {
 pub struct Error {
     /// The category of the failure.
     pub cause: Cause,
-    /// The error code, which the source connector of this engine also uses.
+    /// The stable error code, such as `PG_CONNECTION`. The source connector for the same engine
+    /// uses the same codes.
     pub code: &'static str,
     /// The message, which begins with the database's role, such as `source`.
     pub what: String,
@@ -202,7 +203,8 @@ impl ReadOnlySession {
         Ok(self.rows(sql).await?.into_iter().flatten().next().unwrap_or_default())
     }
 
-    /// Returns an error about a result that the caller cannot use.
+    /// Returns the error for a query result that the caller cannot interpret. `what` describes the
+    /// problem.
     pub fn unusable(&self, what: &str) -> Error {
         let code = match self.engine() {
             Engine::Postgres => "PG_STATEMENT_FAILED",

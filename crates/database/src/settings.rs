@@ -33,7 +33,8 @@ impl ConnectionSettings {
     }
 }
 
-/// Returns the connector keys `database.NAME` of the parts that are not empty.
+/// Converts `(NAME, value)` pairs to connector settings with the keys `database.NAME`. Empty values
+/// are omitted.
 pub(crate) fn connector_keys<'a>(
     parts: impl IntoIterator<Item = (&'a str, String)>,
 ) -> BTreeMap<String, String> {

@@ -1,4 +1,5 @@
-//! The error of a command: an exit code (rule U2) and the standard error fields (rule U3).
+//! The error type of the command line. It carries an exit code (rule U2), an error code, a cause
+//! and a remedy (rule U3).
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -11,7 +12,7 @@ use serde::Serialize;
 
 use crate::output::Output;
 
-/// Exit codes of rule U2. Code 2 (usage) is also the one that clap uses.
+/// The process exit codes of a failed command (rule U2). clap also exits with 2 on a usage error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
     /// The operation was attempted and failed.
@@ -121,7 +122,8 @@ pub(crate) fn listed(problems: &[Problem]) -> String {
     shown.chain(more).collect::<Vec<_>>().join("; ")
 }
 
-/// Builds the response to a rejected HTTP request: Kafka Connect's two fields and those of rule U3.
+/// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
+/// fields, plus Highwater's error code, cause and remedy (rule U3).
 pub(crate) fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
     let body = serde_json::json!({
         "error_code": status.as_u16(),

@@ -59,7 +59,8 @@ pub(crate) fn topic_missing(topic: &str, bootstrap: &Bootstrap) -> CliError {
         .remedy("highwater topic list --internal shows the existing topics")
 }
 
-/// Converts the error of a Kafka request that changed nothing.
+/// Converts the error of a Kafka request into a command error that tells the user that nothing was
+/// changed.
 pub(crate) fn failure(error: &KafkaError) -> CliError {
     let (exit, code, remedy) = meaning(error);
     CliError::unchanged(exit, code, error.to_string()).remedy(remedy)

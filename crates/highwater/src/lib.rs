@@ -1,7 +1,8 @@
 //! The `highwater` server and its command line. The binary calls [`main`] with [`plugins`].
 //!
-//! Each module uses only those after it: `cli`, `server`, `settings`, `security`, `host`,
-//! `record_text`, `kafka`, `error_pages`, `error`, `output`, `units`.
+//! Each module may depend only on the modules that follow it in this list: `cli`, `server`,
+//! `settings`, `security`, `host`, `record_text`, `kafka`, `error_pages`, `error`, `output`,
+//! `units`.
 
 mod cli;
 #[cfg(test)]
@@ -24,7 +25,8 @@ use crate::error::CliError;
 
 pub use server::plugins::{Plugins, plugins};
 
-/// Runs the command line of this process, with the connectors that `plugins` gives a server.
+/// Parses this process's arguments, runs the command and returns its exit code. `plugins` supplies
+/// the connectors that a server can run.
 pub fn main(plugins: Plugins) -> ExitCode {
     let cli = match Cli::from_env() {
         Ok(cli) => cli,

@@ -179,7 +179,8 @@ pub(crate) fn segment(name: &str) -> String {
     encoded
 }
 
-/// Returns a remedy as labelled lines, one for each alternative, so that a command can be copied.
+/// Splits an error's remedy into labelled output rows. Each alternative gets its own row, so that
+/// the user can copy a suggested command.
 pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, String)> {
     let labels = std::iter::once("do").chain(std::iter::repeat("or"));
     labels.zip(remedy.split("; or, ").map(str::to_owned))

@@ -66,7 +66,7 @@ fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     };
 }
 
-/// Describes the source position in an `hw` header (rule P6).
+/// Formats the source database position that a record's `hw` header contains (rule P6).
 fn source(hw: &Hw) -> String {
     let mut words = Vec::new();
     match &hw.lane {

@@ -1,6 +1,6 @@
 //! Numbers with their units, for the command line and the console.
 
-/// Formats a size in powers of 1,000.
+/// Formats a size with a decimal unit, such as `1.5 MB`.
 pub(crate) fn bytes(bytes: f64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     match units.into_iter().find(|(size, _)| bytes >= *size) {
@@ -9,7 +9,7 @@ pub(crate) fn bytes(bytes: f64) -> String {
     }
 }
 
-/// Formats a duration with at most two units.
+/// Formats a duration with at most two units, such as `45 s` or `3 h 20 min`.
 pub(crate) fn duration(seconds: f64) -> String {
     let two = |large: f64, unit, small: f64, rest| {
         format!(
@@ -27,7 +27,8 @@ pub(crate) fn duration(seconds: f64) -> String {
     }
 }
 
-/// Separates the thousands of a whole number. It works on text, so that no digit is rounded.
+/// Inserts thousands separators into a string of digits, as in `1,234,567`. Takes a string so that
+/// large numbers are not rounded.
 pub(crate) fn grouped(digits: &str) -> String {
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return digits.to_owned();

@@ -33,7 +33,7 @@ pub mod code {
     pub const TOO_LARGE: &str = "RECORD_TOO_LARGE";
 }
 
-/// The MySQL-specific constants for the source life cycle that all database connectors share.
+/// The MySQL-specific constants that parameterize the code shared by all database connectors.
 pub(crate) const DIALECT: &Dialect = &Dialect {
     config_code: code::CONFIG,
     connection_code: code::CONNECTION,
@@ -44,7 +44,8 @@ pub(crate) const DIALECT: &Dialect = &Dialect {
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-/// Returns the commands that run `step` while the connector is stopped.
+/// Returns a command line for error messages that stops the connector, runs the `highwater`
+/// subcommand `step`, and resumes the connector.
 pub(crate) fn while_stopped(step: &str) -> String {
     format!(
         "highwater connector stop {CONNECTOR_NAME}; highwater {step}; highwater connector resume \

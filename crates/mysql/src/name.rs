@@ -20,7 +20,8 @@ impl TableName {
         Self { database: database.to_owned(), table: table.to_owned() }
     }
 
-    /// Returns the name in lower case if the server compares names that way.
+    /// Converts the name to lower case if `folds_case` is true, which reflects the server's
+    /// `lower_case_table_names` setting.
     pub(crate) fn folded(self, folds_case: bool) -> Self {
         match folds_case {
             true => {
@@ -51,7 +52,8 @@ impl Name for TableName {
     }
 }
 
-/// Checks that a user's SQL condition stays inside its parentheses under MySQL's quoting.
+/// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
+/// a query. Uses MySQL's quoting rules.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
     highwater_cdc::snapshot::check_condition(condition)?;
     let mut quote = None;

@@ -1,4 +1,4 @@
-//! The running source, whose parts the shared loop of `highwater_cdc::source` drives.
+//! Implements the MySQL source. The main loop that calls it is in `highwater_cdc::source`.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use crate::snapshot::{Readers, Schedule, Step};
 use crate::startup;
 use crate::tracking::{Captured, Cursor, Header, Known, Tracker};
 
-/// The longest wait for more of the log while the stream catches up.
+/// The maximum time that one read waits for binary log data while the connector catches up.
 const WAIT: Duration = Duration::from_millis(50);
 
 /// The shared state of a running task: its output, offset, stored state and snapshot jobs.
 pub(crate) type Context = source::Context<MySqlSource>;
 
-/// One reader of a server's binary log.
+/// A running source task that captures changes from one MySQL or MariaDB server.
 pub struct MySqlSource {
     pub(crate) cx: Context,
     pub(crate) log: LogReader,
@@ -30,7 +30,8 @@ pub struct MySqlSource {
     pub(crate) schedule: Schedule,
     pub(crate) readers: Readers,
     pub(crate) monitor: Monitor,
-    /// Whether the table descriptions have been brought up to date in this run.
+    /// Whether the schemas of the captured tables have been published or confirmed since the task
+    /// started.
     pub(crate) is_described: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The keys and the table names of Confluent's JDBC sink.
+//! Supports the configuration keys and the table naming rules of Confluent's JDBC sink.
 
 use highwater_cdc::debezium::driver::{self, Alias, same};
 use highwater_connector::Importance::{Low, Medium};
@@ -51,7 +51,8 @@ const ALIASES: &[Alias] = &[
     },
 ];
 
-/// Confluent's keys that concern its retries, its logging or other databases.
+/// Configuration keys of Confluent's JDBC sink that have no effect here. They concern retries,
+/// logging or other database products.
 const WITHOUT_EFFECT: [&str; 9] = [
     "connection.attempts",
     "connection.backoff.ms",
@@ -89,7 +90,8 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     all
 }
 
-/// Returns Confluent's keys as Debezium's class accepts them: with any value, and without effect.
+/// Returns key definitions that let a Debezium JDBC sink configuration contain Confluent's keys.
+/// These keys accept any value and have no effect.
 pub(crate) fn leftovers() -> impl Iterator<Item = ConfigKey> {
     keys().into_iter().map(|key| {
         let reason = match key.name {
@@ -124,7 +126,8 @@ pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Setting
     Ok(settings)
 }
 
-/// Replaces the SQL sink's names of keys in a problem with Confluent's.
+/// Rewrites a configuration problem so that it uses Confluent's key names instead of the SQL
+/// sink's.
 fn in_confluents_terms(problem: Problem) -> Problem {
     ALIASES.iter().fold(problem, |Problem { key, message }, alias| Problem {
         key: key.replace(alias.target, alias.name),
@@ -132,12 +135,13 @@ fn in_confluents_terms(problem: Problem) -> Problem {
     })
 }
 
-/// Confluent's rule for table names. The topic is substituted first, so its dots separate the
-/// database, the schema and the table.
+/// Derives table names from topic names, as Confluent's JDBC sink does. The format is split at dots
+/// after `${topic}` is replaced, so the topic `shop.orders` can name a schema and a table.
 #[derive(Clone, Debug)]
 pub(crate) struct TableNames {
     format: String,
-    /// The PostgreSQL database, which may be the first of a name's three parts.
+    /// The name of the target PostgreSQL database. A name of the form `DATABASE.SCHEMA.TABLE` is
+    /// valid only if it starts with this name.
     database: Option<String>,
 }
 

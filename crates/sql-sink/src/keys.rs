@@ -1,5 +1,7 @@
-//! The configuration keys of the SQL sink. The classes of Debezium's and Confluent's JDBC sinks have
-//! the keys of Highwater's class with other defaults, and further keys.
+//! The configuration keys of the SQL sink.
+//!
+//! The connector classes that emulate Debezium's and Confluent's JDBC sinks accept the same keys
+//! with different defaults, and some additional keys.
 
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
@@ -51,7 +53,8 @@ pub(crate) fn highwater() -> ConfigDef {
     ConfigDef::new(own())
 }
 
-/// Returns Highwater's keys with these `defaults`.
+/// Returns the SQL sink's configuration keys, with the default values overridden by the `(key,
+/// value)` pairs in `defaults`.
 fn with_defaults(defaults: &[(&str, &'static str)]) -> Vec<ConfigKey> {
     let mut all = own();
     for key in &mut all {

@@ -49,11 +49,12 @@ pub(crate) enum Level {
     Full,
 }
 
-/// The settings with which tables get definitions from the source's catalog.
+/// The `schema.copy` settings, which control the copying of table definitions from the source's
+/// catalog to the target.
 #[derive(Clone, Debug)]
 pub(crate) struct SchemaCopy {
     pub(crate) level: Level,
-    /// The source database. It is present unless `level` is `None`.
+    /// The address and credentials of the source database. Set unless `schema.copy` is `none`.
     pub(crate) source: Option<Address>,
 }
 
@@ -81,7 +82,8 @@ impl SchemaCopy {
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) connector: String,
-    /// Whether a partition without a checkpoint starts at the group's offset, as in Debezium's sink.
+    /// Whether a topic partition without a checkpoint in the target is read from the consumer
+    /// group's committed offset, as in Debezium's sink.
     pub(crate) trusts_group: bool,
     pub(crate) address: Address,
     /// The PostgreSQL schemas that the URL names.
@@ -93,7 +95,8 @@ pub(crate) struct Settings {
     pub(crate) schema_copy: SchemaCopy,
     pub(crate) creates_tables: bool,
     pub(crate) adds_columns: bool,
-    /// The table names under Confluent's class, which also treats Debezium's types as plain values.
+    /// The table naming rule of Confluent's JDBC sink, set only if the connector has that class.
+    /// The sink then also ignores Debezium's logical types.
     pub(crate) confluent: Option<TableNames>,
     pub(crate) insert_mode: InsertMode,
     pub(crate) key_mode: KeyMode,
@@ -106,7 +109,8 @@ pub(crate) struct Settings {
     pub(crate) checks_foreign_keys: bool,
     /// Whether a record that violates a foreign key is written again without checks.
     pub(crate) suspends_foreign_keys: bool,
-    /// Whether a row that violates a unique index may wait for other changes.
+    /// The value of `unique.checks.deferred`: whether a row that violates a unique index is retried
+    /// after later changes instead of failing at once.
     pub(crate) defers_unique_checks: bool,
     pub(crate) rules: Rules,
     pub(crate) cleanup_cascades: bool,

@@ -17,7 +17,8 @@ const MYSQL_TABLES: &str = "\
     AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
     ORDER BY 1, 2";
 
-/// Estimates row counts. A table that was never analyzed is assumed to have 50 rows in a page.
+/// A query for the estimated row count of each PostgreSQL table. A table without statistics is
+/// assumed to have 50 rows per page.
 const POSTGRES_SIZES: &str = "\
     SELECT nspname, relname, COALESCE(NULLIF(GREATEST(reltuples::int8, pg_stat_get_live_tuples(c.oid)), 0),
                                       pg_relation_size(c.oid) / 8192 * 50)
@@ -106,7 +107,8 @@ impl Database {
         Ok(self.rows(sql).await?.iter().filter_map(parse).collect())
     }
 
-    /// Returns true if a table has the column `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
+    /// Returns true if the column `name` exists in any table. The name has the form `COLUMN`,
+    /// `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
     ///
     /// # Errors
     /// If the query fails.

@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     Temporal {
         has_fraction: bool,
     },
-    /// PostgreSQL's `timestamptz`.
+    /// A timestamp with a time zone: PostgreSQL's `timestamptz`.
     Zoned,
     /// `char(n)`, whose trailing spaces have no meaning.
     Char(usize),
@@ -73,7 +73,8 @@ impl Kind {
         }
     }
 
-    /// Returns true if the values are short and never contain a comma.
+    /// Returns true for types such as numbers and dates, whose text is short and has no comma. Such
+    /// values can be joined into a row hash without being hashed first.
     pub(crate) const fn is_scalar(self) -> bool {
         use Kind::{Bits, Boolean, Decimal, Integer, Money, Temporal, Zoned};
         matches!(
@@ -82,7 +83,8 @@ impl Kind {
         )
     }
 
-    /// Returns true if a value's text, used as a literal, is certain to find the value again.
+    /// Returns true if a column of this type can be used to look up rows. That requires a value's
+    /// text, used as an SQL literal, to equal the value exactly.
     pub(crate) const fn can_be_key(self) -> bool {
         !matches!(self, Self::Float { .. } | Self::Json | Self::Money | Self::Bits(_))
     }
@@ -96,8 +98,8 @@ pub(crate) struct Digits {
 }
 
 impl Digits {
-    /// Reads the type modifier of `numeric`. Returns `None` for an unbounded type, or a scale outside
-    /// the precision.
+    /// Decodes the precision and scale from a PostgreSQL `numeric` type modifier. Returns `None`
+    /// for other types, for unconstrained `numeric`, or if the scale is out of range.
     pub(crate) fn of_postgres(name: &str, modifier: &str) -> Option<Self> {
         let packed =
             modifier.parse::<usize>().ok()?.checked_sub(4).filter(|_| name == "numeric")?;
@@ -119,7 +121,7 @@ pub(crate) struct Column {
     pub(crate) engine: Engine,
     pub(crate) name: String,
     pub(crate) kind: Kind,
-    /// MySQL's collation, or an empty string.
+    /// The column's collation in MySQL. It is empty for other columns.
     pub(crate) collation: String,
     pub(crate) is_nullable: bool,
     /// Whether this is a generated PostgreSQL column, which logical replication usually omits.
@@ -129,7 +131,8 @@ pub(crate) struct Column {
     pub(crate) digits: Option<Digits>,
     /// An SQL expression that is read instead of the column.
     pub(crate) expression: Option<String>,
-    /// The SQL expression for the compared text, if a conversion rule changes it.
+    /// The SQL expression that yields the column's value as the sink would store it. `None` if none
+    /// of the sink's conversion rules applies.
     pub(crate) converted: Option<String>,
 }
 

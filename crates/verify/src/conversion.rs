@@ -8,8 +8,8 @@ use crate::Engine;
 use crate::column::{Column, Digits, Kind};
 use crate::form::Form;
 
-/// Returns an SQL expression for the text of `source` that `form` compares, after the rules for
-/// `target`. Returns `None` if no rule applies to these columns.
+/// Returns an SQL expression that converts the `source` column's value as the sink does when it
+/// writes the `target` column. Returns `None` if no conversion rule applies.
 pub(crate) fn converted(
     rules: Rules,
     form: Form,
@@ -58,7 +58,8 @@ pub(crate) fn converted(
     }
 }
 
-/// Returns the `WHEN` clause for a MySQL date that does not exist.
+/// Returns the SQL `WHEN` clause that converts an invalid MySQL date, such as `0000-00-00`, as the
+/// sink does for a PostgreSQL target.
 fn zero_date(rule: ZeroDates, source: &Column, target: &Column) -> Option<String> {
     if [source.engine, target.engine] != [Engine::MySql, Engine::Postgres]
         || !matches!(source.kind, Kind::Temporal { .. })
@@ -83,7 +84,8 @@ fn zero_date(rule: ZeroDates, source: &Column, target: &Column) -> Option<String
     ))
 }
 
-/// Returns the `WHEN` clauses for PostgreSQL's NaN and infinities in a MySQL target.
+/// Returns the SQL `WHEN` clauses that convert PostgreSQL's NaN and infinities as the sink does for
+/// a MySQL target.
 fn infinities(rule: Infinities, source: &Column, target: &Column) -> Option<String> {
     if [source.engine, target.engine] != [Engine::Postgres, Engine::MySql]
         || rule == Infinities::Error

@@ -6,7 +6,7 @@ use highwater_database::{Address, ReadOnlySession, TextRows};
 
 use crate::{Engine, Error};
 
-/// An open session that cannot change anything.
+/// A read-only connection to the source or the target database.
 pub struct Database {
     pub(crate) session: ReadOnlySession,
     /// The kind of database.
@@ -18,7 +18,8 @@ pub struct Database {
 }
 
 impl Database {
-    /// Logs in. `role` names the database in errors, and `timeout` limits each statement.
+    /// Opens a read-only connection. `role` names the database in errors, such as `source`.
+    /// `timeout` limits each statement.
     ///
     /// # Errors
     /// If the server is unreachable, the login is rejected, or the database does not exist.

@@ -18,8 +18,8 @@ pub(crate) enum Form {
     Binary,
     /// Values are compared as the text that the database prints for them.
     Text,
-    /// Values are compared as text without trailing spaces. The number is the width of the source's
-    /// `char(n)` column, which limits the number of spaces.
+    /// Values are compared as text without trailing spaces. The number is the `n` of the source's
+    /// `char(n)` column.
     Padded(usize),
     Float {
         is_single: bool,
@@ -72,8 +72,8 @@ impl Form {
         format!("COALESCE({token}, 'n')")
     }
 
-    /// Returns the SQL expression that is selected to compare this column in a single row.
-    /// [`Self::digest`] hashes its result.
+    /// Returns the SQL expression to select for this column when individual rows are compared
+    /// column by column. [`Self::digest`] hashes its result.
     pub(crate) fn detail(self, column: &Column) -> String {
         if self.is_exact() { self.token(column) } else { self.text(column) }
     }
@@ -106,7 +106,8 @@ pub(crate) fn digest(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Prints a document with sorted members and one spelling for each number.
+/// Formats a JSON document canonically, with sorted members and normalized numbers, so that equal
+/// documents have equal text.
 fn normal_json(value: &Value) -> String {
     match value {
         Value::Array(items) => format!("{:?}", items.iter().map(hashed).collect::<Vec<_>>()),

@@ -12,7 +12,8 @@ pub struct TableName {
 }
 
 impl TableName {
-    /// Returns true if `name` is this table's column as `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
+    /// Returns true if `name` refers to `column` of this table. `name` has the form `COLUMN`,
+    /// `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
     pub(crate) fn is_column(&self, column: &str, name: &str) -> bool {
         [column, &format!("{}.{column}", self.table), &format!("{self}.{column}")].contains(&name)
     }
@@ -29,7 +30,7 @@ impl std::fmt::Display for TableName {
     }
 }
 
-/// The rule that names the target's tables.
+/// Maps the name of a source table to the name of the target table that the SQL sink writes it to.
 #[derive(Clone, Debug)]
 pub struct TargetNames {
     /// The engines of the source and the target.

@@ -19,15 +19,15 @@ pub(crate) const BUCKETS: u32 = 4096;
 const LABEL_COLUMNS: usize = 8;
 const LABEL_CHARACTERS: usize = 40;
 
-/// The texts of a row's key columns. For a table without a key, this is the hash of the row's
-/// exactly comparable columns.
+/// The values of a row's key columns, as text. For a table without a key, it is a hash of the row,
+/// leaving out float and JSON columns.
 pub(crate) type Key = Vec<String>;
 
 /// The rows that a statement reads.
 #[derive(Clone, Copy)]
 pub(crate) enum Selection<'a> {
-    /// The keys after the lower bound and up to the upper bound, in the key order of the queried
-    /// database.
+    /// The rows whose key is greater than the first bound and at most the second, in the queried
+    /// database's sort order. `None` means unbounded.
     Range(Option<&'a Key>, Option<&'a Key>),
     Keys(&'a [Key]),
     Buckets(&'a [String]),
@@ -108,7 +108,8 @@ impl Pair {
         Self { sides, missing_columns, ignored_columns, missing_generated_columns, rules }
     }
 
-    /// Hashes the value that [`Side::details`] returned for the column at a position, on either side.
+    /// Hashes the value of the column at index `at`, as the query from [`Side::details`] returned
+    /// it. Equal values in the source and the target get equal hashes.
     pub(crate) fn digest(&self, at: usize, detail: Option<&str>) -> u64 {
         let ((_, form), (copy, _)) = (&self.sides[0].columns[at], &self.sides[1].columns[at]);
         // PostgreSQL's `json` and MariaDB's JSON store any document as it is.
@@ -149,8 +150,10 @@ impl Side {
         self.key.len().max(1)
     }
 
-    /// Returns an SQL expression for a 60-bit hash of the columns whose `Form` satisfies `has`. The
-    /// databases can sum such hashes without rounding.
+    /// Returns an SQL expression for a hash of a row. Only columns for which `has` returns true are
+    /// included.
+    ///
+    /// The hash has 60 bits, so that the databases can sum hashes without rounding.
     fn hash(&self, has: fn(Form) -> bool) -> String {
         let columns = self.columns.iter().filter(|(_, form)| has(*form));
         let tokens = columns.map(|(column, form)| form.token(column)).chain(["''".to_owned()]);
@@ -217,8 +220,8 @@ impl Side {
         })
     }
 
-    /// Returns an SQL condition that selects these keys, and those that the side's collation
-    /// considers equal to them.
+    /// Returns an SQL condition that selects the rows with these keys. It also matches keys that
+    /// are equal to them under the database's collation.
     fn any_of(&self, keys: &[Key]) -> String {
         let equals = |((column, form), text): (&(Column, Form), &String)| match form {
             // A varchar column may have kept the padding of the other side's char(n).
@@ -246,8 +249,8 @@ impl Side {
         }
     }
 
-    /// Returns a query for a row with NULL in its key, or `None` if no key column is nullable. No
-    /// key range contains such a row.
+    /// Returns a query that checks whether any row has NULL in a key column, because range scans
+    /// would miss such a row. Returns `None` if no key column is nullable.
     pub(crate) fn null_key(&self) -> Option<String> {
         let nullable = self.key_columns().filter(|(column, _)| column.is_nullable);
         let any = joined(nullable.map(|(column, _)| format!("{} IS NULL", column.sql())), " OR ");
@@ -290,8 +293,10 @@ impl Side {
         format!("{} LIMIT {limit}", self.select(&fields, self.conditions(selection)))
     }
 
-    /// Returns a query for each row's key and per-column comparison values. For a table without a
-    /// key, it also selects the columns that identify the row in the report.
+    /// Returns a query for the rows with these keys, which selects one comparable value for each
+    /// column.
+    ///
+    /// For a table without a key, it also selects the columns that identify the row in the report.
     pub(crate) fn details(&self, keys: &[Key]) -> String {
         let details = self.columns.iter().map(|(column, form)| form.detail(column));
         let labels = self.label_columns().into_iter().filter(|_| self.key.is_empty());

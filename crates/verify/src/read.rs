@@ -9,14 +9,15 @@ use crate::pair::{Key, Pair, Selection, Side};
 use crate::suspect::Row;
 use crate::{Database, Error};
 
-/// Maximum number of keys in one indexed lookup. `SCAN_KEYS` is the limit without an index.
+/// The maximum number of keys that one query looks up in a table with a key. `SCAN_KEYS` is the
+/// limit for a table without one.
 const LOOKUP_KEYS: usize = 500;
 const SCAN_KEYS: usize = 20_000;
 
-/// The row limit for a statement whose selection is already bounded.
+/// A `LIMIT` value so large that it has no effect.
 pub(crate) const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
 
-/// The keys that one side returned, each with the sum of its rows' hashes.
+/// The row hashes read from one database, summed by row key.
 #[derive(Default)]
 pub(crate) struct Hashes {
     pub(crate) rows: u64,
@@ -31,8 +32,8 @@ impl Hashes {
     }
 }
 
-/// Reads the row hashes of a key range from the database with index `lead`, then those of the same
-/// keys from the other database.
+/// Reads the row hashes of a key range from one database, then the hashes of the same keys from the
+/// other. `lead` selects the first database: 0 for the source, 1 for the target.
 pub(crate) async fn hashes_by_key(
     databases: &mut [Database; 2],
     pair: &Pair,

@@ -48,7 +48,8 @@ pub struct TableReport {
     pub is_missing: bool,
     /// The source's columns that the target lacks.
     pub missing_columns: Vec<String>,
-    /// The source's columns that were left out: on request, or generated ones that the target lacks.
+    /// The source columns that were not compared: those that the user excluded, and generated
+    /// columns that the target lacks.
     pub ignored_columns: Vec<String>,
     /// The source's generated columns that the target lacks.
     pub missing_generated_columns: Vec<String>,
@@ -57,7 +58,8 @@ pub struct TableReport {
     /// The number of keys that were fetched from the source and the target because a checksum
     /// differed.
     pub fetched: u64,
-    /// The number of rows for each of [`DifferenceKind::ALL`].
+    /// The number of missing, extra, different and unsettled rows, in the order of
+    /// [`DifferenceKind::ALL`].
     pub counts: [u64; 4],
     /// The first rows that differ or could not be confirmed as equal, up to `Options::max_keys`.
     pub differences: Vec<Difference>,

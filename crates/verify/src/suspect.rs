@@ -1,4 +1,5 @@
-//! Tells replication lag from a lasting difference, by watching one key on both sides.
+//! Distinguishes replication lag from a lasting difference, by repeatedly reading a row from the
+//! source and the target.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -15,8 +16,8 @@ const MAX_VERSIONS: usize = 1024;
 /// there is no such row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Row {
-    /// The values to compare: the number of rows with this key, then the sum of those rows' digests
-    /// for each column.
+    /// The numbers that are compared between the databases. The first is the count of rows with
+    /// this key. The others are the sums of those rows' hashes, one for each column.
     aspects: Vec<u64>,
     /// The column values that identify the row in the report, if its table has no key.
     pub(crate) label: Fields,
@@ -41,8 +42,8 @@ impl Row {
 pub(crate) enum Observation {
     /// The target row equals the current or an earlier observed version of the source row.
     Equal,
-    /// The source row has changed again. Frequent reads have a better chance to see the target
-    /// match it.
+    /// The source row has changed since the last read. It should be reread soon, to improve the
+    /// chance of seeing the target match one of its versions.
     Changing,
     Unchanged,
 }
@@ -53,8 +54,8 @@ pub(crate) struct Suspect {
     pub(crate) rows: [Row; 2],
     /// The digests of the versions of the source row that have been observed.
     versions: HashSet<u64>,
-    /// For each entry of `Row::aspects`, the time since which the target has had a value that was
-    /// never seen in the source.
+    /// For the row count and for each column, the time since which the target's value has matched
+    /// no value seen in the source. `None` if it matches.
     wrong_since: Vec<Option<Instant>>,
 }
 
@@ -107,8 +108,10 @@ impl Suspect {
 mod tests {
     use super::*;
 
-    /// Simulates one observation of a key per second and returns the verdict. Each word of `looks`
-    /// is `SOURCE/TARGET`, with a digit for each column.
+    /// Simulates reading a row once per second, and returns the resulting kind of difference.
+    ///
+    /// `looks` has one word for each read, of the form `SOURCE/TARGET`. Each digit is one column's
+    /// value.
     fn outcome(looks: &str) -> Option<(DifferenceKind, Vec<usize>)> {
         let row = |text: &str| {
             let (mut row, cells) =

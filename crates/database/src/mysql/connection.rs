@@ -20,13 +20,14 @@ const MAX_PACKET: usize = 0xFF_FFFF;
 const MAX_MESSAGE: usize = (1 << 30) + (1 << 20);
 
 const READ_BYTES: usize = 256 << 10;
-/// Minimum size in bytes of the first piece of a large packet, so that the piece holds every
-/// header.
+/// The minimum number of bytes to buffer before the start of a large packet is returned. It ensures
+/// that the first piece contains all headers.
 const MIN_PIECE: usize = 64 << 10;
 const COM_QUERY: u8 = 3;
 const MORE_RESULTS: u64 = 8;
 
-/// Errors that clear by themselves: connection limits, shutdown, lock waits and killed queries.
+/// The MySQL error numbers of temporary conditions: connection limits, shutdown, lock waits and
+/// killed queries.
 const TRANSIENT: [u16; 20] = [
     1021, 1037, 1038, 1040, 1041, 1053, 1135, 1152, 1158, 1159, 1160, 1161, 1203, 1205, 1213, 1226,
     1317, 1412, 1927, 4031,
@@ -181,7 +182,8 @@ impl Connection {
         Some((self.buffer.split_to(size).freeze(), ends_message && size == length))
     }
 
-    /// Reads more bytes, without a timeout. Cancelling it loses nothing.
+    /// Reads more bytes from the socket into the buffer, without a timeout. This method is
+    /// cancellation safe.
     pub async fn fill(&mut self) -> Answer<()> {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 16 {
             self.buffer.reserve(READ_BYTES);
@@ -207,7 +209,8 @@ impl Connection {
         }
     }
 
-    /// Reads a message, which may span packets. An error packet is an error.
+    /// Reads one protocol message, which may span several packets. An error packet from the server
+    /// is returned as `Err`.
     pub(super) async fn message(&mut self) -> Answer<Bytes> {
         let first = self.packet().await?;
         if first.first() == Some(&0xFF) {
@@ -317,7 +320,8 @@ impl Connection {
 }
 
 impl Drop for Connection {
-    /// Sends `COM_QUIT` if that needs no waiting, so that the server logs no aborted connection.
+    /// Sends `COM_QUIT` if the socket accepts it without blocking, so that the server does not log
+    /// an aborted connection.
     fn drop(&mut self) {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         let _ = std::pin::Pin::new(&mut self.stream).poll_write(&mut context, &[1, 0, 0, 0, 1]);

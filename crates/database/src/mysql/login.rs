@@ -54,7 +54,7 @@ pub enum SslMode {
 }
 
 impl SslMode {
-    /// The names of the modes in MySQL's driver, and then in MariaDB's.
+    /// The accepted TLS mode names: five from MySQL's driver, followed by four from MariaDB's.
     pub const NAMES: [&str; 9] = [
         "disabled",
         "preferred",
@@ -67,7 +67,8 @@ impl SslMode {
         "verify-full",
     ];
 
-    /// Returns the mode of one of [`Self::NAMES`].
+    /// Parses a TLS mode name from [`Self::NAMES`]. An unknown name selects the strictest mode,
+    /// `Verified`.
     pub fn of(name: &str) -> Self {
         match name {
             "disabled" | "disable" => Self::Disabled,
@@ -164,7 +165,8 @@ impl Login {
         Ok(opened)
     }
 
-    /// Opens a further connection, which must reach the same server as the first.
+    /// Opens an additional connection, and fails unless it reaches the server whose identity is
+    /// `server`.
     pub async fn connect_to(&self, server: &str) -> Result<Connection> {
         let opened = self.connect().await?;
         if opened.server != server {

@@ -14,7 +14,7 @@ const MAX_FILES: usize = 64;
 /// A line of an option file that concerns a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// An option. A switch has no value.
+    /// An option with its value. The value is `None` for an option without `=`.
     Option { name: String, value: Option<String> },
     /// An `!include` directive.
     File(PathBuf),
@@ -22,7 +22,8 @@ pub(crate) enum Line {
     Folder(PathBuf),
 }
 
-/// Returns the directives, and the options of the client's groups.
+/// Parses a MySQL option file. Returns its include directives and the options in the client groups,
+/// such as `[client]`.
 pub(crate) fn parse(text: &str) -> Vec<Line> {
     let (mut lines, mut is_client) = (Vec::new(), false);
     for line in text.split(['\n', '\r']).map(str::trim) {

@@ -9,7 +9,7 @@ pub type Parsed<T> = Result<T, Malformed>;
 
 const TRUNCATED: Malformed = Malformed("it ends too early");
 
-/// The bytes that are still to be read.
+/// A cursor that decodes MySQL protocol values from a byte slice. It holds the unread bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a>(pub &'a [u8]);
 

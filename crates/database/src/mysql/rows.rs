@@ -1,4 +1,5 @@
-//! Reads the results of a [`Connection`] in the forms that PostgreSQL's sessions also return.
+//! Runs queries on a MySQL [`Connection`], and returns the rows in the same text types as
+//! PostgreSQL sessions do.
 
 use super::{ClientError, Connection, fields, reader};
 use crate::{Fields, TextRows, texts};

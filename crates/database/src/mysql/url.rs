@@ -15,7 +15,8 @@ use crate::{ConnectionSettings, DatabaseUrl, Engine};
 /// Connection settings under the names that [`meaning`] returns.
 type Parameters = BTreeMap<&'static str, String>;
 
-/// Returns the setting that a driver's parameter stands for, given its normalized name.
+/// Maps a driver's URL parameter to the canonical name of its setting. `name` must be in lower case
+/// and without separators.
 fn meaning(name: &str) -> Option<&'static str> {
     Some(match name {
         "host" | "server" | "datasource" => "host",
@@ -49,7 +50,8 @@ fn meaning(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Resolves a URL. Without a `client`, only the URL counts.
+/// Converts a MySQL URL to connection settings. If `client` is `None`, no option file or
+/// environment variable is read.
 pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
@@ -100,7 +102,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// Returns the parts and parameters of a URL. The last value of a parameter counts.
+/// Collects the host, user and other parts of a URL, and its query parameters, into one map. If a
+/// parameter is repeated, its last value is used.
 fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     let DatabaseUrl { host, port, user, password, database, .. } = url;
     let parts = [
@@ -133,7 +136,8 @@ fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     Ok(all)
 }
 
-/// Adds the settings of the option file and of the environment that `all` lacks.
+/// Fills in the settings that are missing from `all`, using the user's option file and environment
+/// variables.
 fn add_client_defaults(
     all: &mut Parameters,
     client: Client<'_>,
@@ -234,8 +238,10 @@ fn check(all: &Parameters) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the value of `database.ssl.mode`, or an empty string for the default. An explicit mode
-/// overrides the switches of older drivers, except that `ssl=true` tightens `preferred`.
+/// Returns the value for `database.ssl.mode`, or an empty string for the default.
+///
+/// An explicit mode overrides the boolean TLS parameters of older drivers. The exception is
+/// `ssl=true`, which makes the mode `preferred` stricter.
 fn ssl_mode(all: &Parameters) -> Result<String, String> {
     let text = |name: &str| all.get(name).map(|it| it.to_ascii_lowercase()).unwrap_or_default();
     let is_on = |name: &str| flag(&text(name)) == Some(true);

@@ -3,9 +3,11 @@
 
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
-/// Hashes a DER certificate with the hash function of its signature; SHA-256 replaces MD5 and
-/// SHA-1. Returns `None` if the standard defines no hash (Ed25519, RSASSA-PSS), as in libpq. SCRAM
-/// then continues without channel binding.
+/// Hashes a DER certificate with the hash function of its signature. SHA-256 replaces MD5 and
+/// SHA-1.
+///
+/// Returns `None` if the standard defines no hash (Ed25519, RSASSA-PSS), as in libpq. SCRAM then
+/// continues without channel binding.
 pub(crate) fn server_end_point(certificate: &[u8]) -> Option<Vec<u8>> {
     match signature_oid(certificate)? {
         // PKCS #1: md5, sha1, sha256, sha384, sha512 with RSA (RFC 8017, appendix C)

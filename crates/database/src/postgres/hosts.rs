@@ -44,14 +44,16 @@ impl Host {
 #[derive(Clone)]
 pub struct HostList {
     hosts: Vec<Host>,
-    /// One of [`SESSION_ATTRIBUTES`], or empty for `any`.
+    /// The required kind of server, as a value of `target_session_attrs` such as `read-write`.
+    /// Empty means `any`.
     pub(super) wanted: String,
     /// The server that [`Login::pin_host`] chose. Clones of the list share it.
     pinned: Arc<OnceLock<Host>>,
 }
 
 impl HostList {
-    /// Builds the list from the keys of the source connector, whose values `text` returns.
+    /// Builds the host list from a source connector's settings. `text` returns the value of a
+    /// configuration key.
     pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
         let (names, addresses) = (text("database.hostname"), text("database.hostaddr"));
         let default_port = port_number(&text("database.port"))?;
@@ -109,13 +111,16 @@ impl Login {
         self.hosts.pinned.get()
     }
 
-    /// Returns this login for the pinned server, or for the first server if none is pinned.
+    /// Returns a clone of this login that points to the server chosen by [`Self::pin_host`], or to
+    /// the first server if none was chosen.
     pub fn current(&self) -> Self {
         self.pinned_host().map_or_else(|| self.clone(), |host| self.at(host))
     }
 
-    /// Returns this login for the first suitable server. Later calls, also on clones, return the
-    /// same server, so that a snapshot and the changes after it never come from different servers.
+    /// Chooses the first server that satisfies `target_session_attrs`, and returns a login for it.
+    ///
+    /// Later calls, also on clones, return the same server. A snapshot and the changes after it
+    /// therefore never come from different servers.
     ///
     /// # Errors
     /// If no server is suitable, or one rejects the login.
@@ -127,7 +132,8 @@ impl Login {
         Ok(self.current())
     }
 
-    /// Returns this login for the first suitable server. The servers share the connection timeout.
+    /// Returns a login for the first server that satisfies `target_session_attrs`. The connection
+    /// timeout is shared among the servers.
     ///
     /// # Errors
     /// If no server is suitable, or one rejects the login.

@@ -18,13 +18,13 @@ pub struct Login {
     pub host: String,
     /// The IP address to connect to. If it is empty, the host name is resolved.
     pub address: String,
-    /// Port.
+    /// The server's port number.
     pub port: u16,
-    /// User.
+    /// The name of the database user.
     pub user: String,
     /// Password; may be empty.
     pub password: String,
-    /// Database.
+    /// The name of the database to connect to.
     pub database: String,
     /// The timeout for establishing a connection.
     pub connect_timeout: Duration,
@@ -36,7 +36,8 @@ pub struct Login {
     pub hosts: HostList,
     /// The user's startup options, without those that would change Highwater's session settings.
     pub options: String,
-    /// The `search_path` of a [`ReadOnlySession`](crate::ReadOnlySession). Empty: the server's.
+    /// The `search_path` to set in a [`ReadOnlySession`](crate::ReadOnlySession). If it is empty,
+    /// the server's default is used.
     pub search_path: String,
 }
 

@@ -26,7 +26,8 @@ const OWN_SETTINGS: [&str; 21] = [
     "transaction_timeout",
 ];
 
-/// The value of `options`, divided by what happens to each option.
+/// The parsed value of libpq's `options` parameter: the options to forward, the search path, and
+/// the options that were dropped.
 #[derive(Default, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     /// The options that are sent to the server, in libpq's notation.

@@ -10,7 +10,8 @@ use crate::url::parameters::{cannot_obey, flag, ignore, normalized};
 /// Connection parameters under the names in [`KNOWN`].
 pub(super) type Parameters = BTreeMap<&'static str, String>;
 
-/// A parameter that has a meaning for Highwater.
+/// A PostgreSQL connection parameter that Highwater recognizes, with its environment variable and
+/// its names in other drivers.
 pub(super) struct Known {
     /// libpq's name, if libpq has the parameter.
     pub(super) name: &'static str,
@@ -65,7 +66,8 @@ pub(super) const KNOWN: [Known; 34] = [
     known("pgbouncer", "", ""),
 ];
 
-/// Returns the parts and parameters of a URL. The last value of a parameter counts.
+/// Collects the host, user and other parts of a URL, and its query parameters, into one map. If a
+/// parameter is repeated, its last value is used.
 pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     let DatabaseUrl { host, port, user, password, database, .. } = url;
     let parts = [

@@ -16,14 +16,14 @@ pub enum SchemaParameter {
 /// The schemas that a URL names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SchemaChoice {
-    /// The parameter that names them.
+    /// The URL parameter in which the schemas were given.
     pub parameter: SchemaParameter,
     /// The schemas in the notation of PostgreSQL's `search_path`.
     pub search_path: String,
 }
 
 impl SchemaChoice {
-    /// Returns the choice of the one schema with exactly this name.
+    /// Creates a `SchemaChoice` for the single schema `name`, whose case is preserved.
     pub fn one(parameter: SchemaParameter, name: &str) -> Self {
         let is_plain = name.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '_'));
         let search_path = if is_plain { name.to_owned() } else { Engine::Postgres.quoted(name) };
@@ -35,9 +35,11 @@ impl SchemaChoice {
         names(&self.search_path).into_iter().filter(|name| name != "$user").collect()
     }
 
-    /// Applies the schemas to the table names that a user gave for a source. A name without a schema
-    /// gets the first schema. No names mean all tables of the schemas, unless these are only a search
-    /// path.
+    /// Qualifies the table names in `given` with the URL's first schema, unless they already have a
+    /// schema.
+    ///
+    /// If `given` is empty, returns `"SCHEMA".*` for each schema. Schemas that come from
+    /// `search_path` select no tables in that case.
     pub fn tables(&self, given: &[String]) -> Vec<String> {
         let schemas = self.names();
         let qualified = |schema: &String, table: &str| format!("\"{schema}\".{}", table.trim());

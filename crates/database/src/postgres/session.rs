@@ -23,8 +23,8 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Logs in to the first suitable host. Only the URL's own startup options are sent, because a
-    /// connection pooler may reject any.
+    /// Logs in to the first suitable host. No startup options are added to those in the URL,
+    /// because a connection pooler may reject them.
     ///
     /// # Errors
     /// If the server is unreachable or rejects the login.

@@ -38,7 +38,7 @@ impl SslMode {
     pub const NAMES: [&'static str; 5] =
         ["disable", "prefer", "require", "verify-ca", "verify-full"];
 
-    /// Returns the mode of one of [`Self::NAMES`].
+    /// Parses a value of `database.sslmode`, which is one of [`Self::NAMES`].
     pub fn of(name: &str) -> Self {
         match name {
             "prefer" => Self::Prefer,
@@ -59,12 +59,12 @@ impl SslMode {
 /// knows the password.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ChannelBindingMode {
-    /// Never used.
+    /// Channel binding is never used.
     Disable,
-    /// Used if the server offers it.
+    /// Channel binding is used if the server offers it.
     #[default]
     Prefer,
-    /// A login without it fails.
+    /// The login fails unless channel binding is used.
     Require,
 }
 
@@ -78,8 +78,8 @@ impl ChannelBindingMode {
 pub struct Tls {
     /// The value of `database.sslmode`.
     pub mode: SslMode,
-    /// Root certificates, PEM. If the path is `system` or empty, `verify-full` uses those of the
-    /// operating system.
+    /// The path of the PEM file with the trusted root certificates. If it is `system` or empty,
+    /// `verify-full` uses the operating system's root certificates.
     pub root: String,
     /// The client certificate and its intermediate certificates, PEM.
     pub certificate: String,
@@ -90,7 +90,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Builds the settings from the keys of the source connector, whose values `text` returns.
+    /// Builds the TLS settings from a source connector's configuration. `text` returns the value of
+    /// a configuration key.
     pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
         let mode = text("database.sslmode");
         let tls = Self {

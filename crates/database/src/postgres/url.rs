@@ -21,7 +21,8 @@ const SYSTEM_FOLDERS: [&str; 3] = ["/etc/postgresql-common", "/etc/sysconfig/pgs
 /// The longest connection timeout that the source connector accepts.
 const MAX_TIMEOUT_SECONDS: i64 = 600;
 
-/// Resolves a URL. Without a `client`, only the URL counts.
+/// Converts a PostgreSQL URL to connection settings. If `client` is `None`, no file or environment
+/// variable is read.
 pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
@@ -79,7 +80,8 @@ pub(crate) fn resolve(
     })
 }
 
-/// Adds the parameters of the service and of the environment that `all` lacks.
+/// Fills in the parameters that are missing from `all`, using libpq's service file and environment
+/// variables.
 fn add_client_defaults(all: &mut Parameters, client: Client<'_>) -> Result<(), String> {
     let given = |name: &str, variable: &str| {
         all.get(name).cloned().or_else(|| client.variable(variable)).filter(|it| !it.is_empty())
@@ -204,8 +206,10 @@ fn stored_password(
     }
 }
 
-/// Returns the connector's TLS settings. The files in `~/.postgresql` are used only where the
-/// connection needs them, because the server that runs the connector must be able to read them too.
+/// Returns the connector's TLS settings.
+///
+/// The default certificate files in `~/.postgresql` are included only if the connection needs them,
+/// because the Highwater server would also have to be able to read them.
 fn tls_parts(
     all: &Parameters,
     client: Option<Client<'_>>,

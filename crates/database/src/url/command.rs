@@ -5,7 +5,8 @@ use super::{DatabaseUrl, Syntax, unwrapped_url};
 
 const UNKNOWN_OPTION: &str = "its command has an option that is not about the connection";
 
-/// Returns the scheme of the client program with which the text begins.
+/// Returns the URL scheme for a command line that starts with `psql`, `mysql` or `mariadb`, or
+/// `None` for any other text.
 pub(super) fn scheme(text: &str) -> Option<&'static str> {
     match text.split_once(char::is_whitespace)?.0 {
         "psql" => Some("postgres"),

@@ -191,7 +191,8 @@ impl DatabaseUrl {
         })
     }
 
-    /// Describes a parameter that is not supported, without quoting a password.
+    /// Returns a phrase for error messages that describes the unsupported URL parameter `name`. The
+    /// phrase never contains a password.
     pub fn unknown(&self, name: &str) -> String {
         // An unencoded & or ?, or an unquoted space, makes part of a password look like a parameter.
         let earlier = self.parameters.iter().take_while(|(other, _)| other != name);

@@ -2,13 +2,14 @@
 
 use super::DatabaseUrl;
 
-/// Parts of the names of parameters that may select data, or concern TLS or the login.
+/// Substrings that mark an unknown URL parameter as unsafe to ignore, because it may select data or
+/// affect TLS or the login.
 const SENSITIVE: &str = "ssl tls cert crypt trust secur auth pass pwd secret token credential \
     user role login gss krb kerberos jaas iam peer schema searchpath catalog database dbname \
     socket proxy plugin factory init file portnumber";
 
-/// Parts of the names of parameters that tune a driver: its timeouts, pool, caches, logging and
-/// type conversions.
+/// Substrings that mark an unknown URL parameter as safe to ignore, because it only tunes a
+/// driver's timeouts, pool, caches, logging or type conversions.
 const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buffer packet size \
     limit max min idle retr connect conn compress charset encoding collation unicode locale log \
     debug trace profil verbos metric binary string bool bit int1 number decimal date uuid guid \
@@ -18,7 +19,8 @@ const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buf
     pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables \
     length async atomic state procedure truncat instant placeholder quot advisor migration fallback";
 
-/// Parameters without effect on Highwater that the two lists of name parts would reject.
+/// The URL parameters that are always ignored, although the `SENSITIVE` and `TUNING` substring
+/// checks would reject them.
 const HARMLESS: &str = "logintimeout sockettimeout sslresponsetimeout sslcompression profilesql \
     allowpublickeyretrieval getserverpublickey allownativepasswords allowcleartextpasswords \
     enablecleartextplugin allowuservariables persistsecurityinfo localinfile allowlocalinfile \
@@ -52,7 +54,8 @@ pub(crate) fn flag(value: &str) -> Option<bool> {
     }
 }
 
-/// Accepts a parameter that only tunes another driver.
+/// Checks that an unsupported URL parameter is safe to ignore, because it only tunes another
+/// driver.
 ///
 /// # Errors
 /// If the parameter is unknown, selects data, or concerns TLS or the login.

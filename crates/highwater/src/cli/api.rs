@@ -118,8 +118,8 @@ impl Api {
         })
     }
 
-    /// Repeats a command's first request while the server is starting. The server has not acted on
-    /// such a request, so repeating it is safe.
+    /// Sends a command's first request, and retries it while the server is still starting. A retry
+    /// is safe because a starting server does not act on requests.
     pub(crate) async fn once_started<T>(
         &self,
         request: impl AsyncFn() -> Result<T, CliError>,
@@ -201,7 +201,8 @@ impl Api {
         })
     }
 
-    /// Waits for a response for as long as the server shows that it is alive.
+    /// Sends an HTTP request and waits for the response. Fails early if the server stops answering
+    /// liveness probes during the wait.
     async fn exchange(
         &self,
         client: Client,
@@ -229,7 +230,8 @@ impl Api {
         })
     }
 
-    /// Returns when the server no longer answers its liveness route.
+    /// Probes the server's liveness endpoint periodically, and returns when the server stops
+    /// answering.
     async fn until_frozen(&self, client: &Client) {
         let client = Client { response_timeout: self.probe_timeout, ..client.clone() };
         loop {
@@ -295,8 +297,8 @@ impl Api {
         )
     }
 
-    /// Returns the text that tells the user, after a failed request, whether earlier requests of
-    /// this command changed anything.
+    /// Returns the note for an error message that says whether this command's earlier requests
+    /// changed anything on the server.
     fn unchanged(&self) -> &'static str {
         if self.has_changed.load(Ordering::Relaxed) {
             EARLIER_CHANGES
@@ -305,8 +307,8 @@ impl Api {
         }
     }
 
-    /// Returns the text that tells the user, after a request could not be sent, whether earlier
-    /// requests of this command changed anything.
+    /// Returns the note for the error about a request that could not be sent. The note says whether
+    /// this command's earlier requests changed anything on the server.
     fn unsent(&self) -> &'static str {
         match self.has_changed.load(Ordering::Relaxed) {
             true => EARLIER_CHANGES,

@@ -89,8 +89,8 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
     Ok(Report::new(result, text))
 }
 
-/// Opens the log in an existing data folder that no server is using, with the same recovery as at
-/// startup.
+/// Opens the log in an existing data folder, and runs the same crash recovery as server startup. No
+/// server may be using the folder.
 fn open(data_dir: &Path) -> Result<Log, CopyError> {
     let fs = Arc::new(RealFileSystem);
     if look(fs.as_ref(), data_dir)? == Occupancy::Missing {

@@ -92,7 +92,8 @@ fn offline(url: &str, flags: &DoctorFlags) -> Vec<Finding> {
     findings
 }
 
-/// Returns the findings that server startup would report for the listen addresses.
+/// Checks the configured listen addresses, and returns a finding for each problem that would
+/// prevent the server from starting.
 fn addresses(settings: &Settings) -> Vec<Finding> {
     let (kafka, http) = (settings.kafka_listen, settings.http_listen);
     let of_kafka = |error| BrokerError::listening(kafka, error).code();
@@ -145,7 +146,8 @@ fn text(report: &Value) -> String {
     parts.join("\n\n")
 }
 
-/// Fails if any finding is an error. The error lists them all, followed by the SQL that fixes them.
+/// Fails if any of the doctor's `findings` is an error. The message lists those findings, followed
+/// by the SQL that fixes them.
 pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliError> {
     let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
     let Some(first) = errors.first() else { return Ok(()) };

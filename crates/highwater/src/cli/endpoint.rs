@@ -1,4 +1,5 @@
-//! The source or target database of `replicate` and `verify`, which these commands log in to themselves.
+//! Direct connections from `highwater replicate` and `highwater verify` to the source and target
+//! databases, without going through the server.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::record_text::printable;
 
 const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
 
-/// The parameters of a printed URL, each with the name of its setting after `database.`.
+/// Pairs of a database URL query parameter and its connector setting, without the `database.`
+/// prefix. Used to print a database's URL.
 const URL_PARAMETERS: [(&str, &str); 12] = [
     ("sslmode", "sslmode"),
     ("sslrootcert", "sslrootcert"),
@@ -87,14 +89,16 @@ impl Endpoint {
         Ok(endpoint)
     }
 
-    /// Prints a warning for each ignored setting or file.
+    /// Prints a warning for each connection setting or file that was ignored when the database URL
+    /// was parsed.
     pub(super) fn print_warnings(&self) {
         for warning in &self.settings.warnings {
             output::note(&format!("warning  {}: {}", self.role, printable(warning.as_bytes())));
         }
     }
 
-    /// Returns a sentence for a source whose address is typical of a connection pooler.
+    /// Returns a warning if the source database's address looks like that of a connection pooler,
+    /// which cannot carry replication.
     pub(super) fn pooler_warning(&self) -> Option<&'static str> {
         self.settings.suggests_pooler.then_some(
             "warning  the source seems to be a connection pooler, which cannot carry replication. If the \
@@ -114,8 +118,8 @@ impl Endpoint {
         self.settings.schemas = schemas;
     }
 
-    /// Replaces a target's schema with that of the existing sink whose configuration is `sink`, so
-    /// that a pipeline keeps writing to its tables.
+    /// Sets this target's schema to the schema that the existing sink writes to, and warns if the
+    /// URL named a different one. `sink` is the sink's configuration.
     pub(super) fn keep_schema_of(&mut self, sink: &Value) {
         let Some(stored) = sink_settings(sink) else { return };
         let wanted = self.schema();
@@ -135,13 +139,16 @@ impl Endpoint {
         }
     }
 
-    /// Applies a source URL's schemas to the names of `--tables`.
+    /// Returns the table names given with `--tables`, qualified with the schemas that the source
+    /// database's URL selects, if any.
     pub(super) fn tables(&self, given: &[String]) -> Vec<String> {
         self.settings.schemas.as_ref().map_or_else(|| given.to_vec(), |choice| choice.tables(given))
     }
 
-    /// Returns the format of table names that puts the tables of `source` into the schema that this
-    /// target's URL names. Returns `None` if it names none, or if the tables keep their schema.
+    /// Returns the `table.name.format` that makes the sink write to the schema named in this
+    /// target's URL.
+    ///
+    /// Returns `None` if the URL names no schema, or if the source tables already have that schema.
     /// `source` is `None` for SQL Server and Oracle.
     pub(super) fn table_format(&self, source: Option<&Self>) -> Option<String> {
         let format = self.schema().map(|_| "${source.table}".to_owned());
@@ -204,7 +211,8 @@ impl Endpoint {
         &self.address
     }
 
-    /// Opens a session that can write. It never asks for a password, so call [`Self::connect`] first.
+    /// Opens a read-write connection to the database. Call [`Self::connect`] first, because only
+    /// that method prompts for a missing password.
     pub(super) async fn connect_writable(
         &self,
         timeout: Duration,
@@ -257,7 +265,8 @@ impl Endpoint {
     }
 }
 
-/// Returns the product's name if a URL names a database to which only a source connector can log in.
+/// Returns `Oracle` or `SQL Server` if the URL has that database's scheme, and otherwise `None`.
+/// The command line cannot connect to these databases directly.
 pub(super) fn connector_only(url: &str) -> Option<&'static str> {
     match url_scheme(url).as_str() {
         "oracle" => Some("Oracle"),
@@ -266,7 +275,8 @@ pub(super) fn connector_only(url: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns the connection settings of a SQL sink with this configuration, as the server reads them.
+/// Extracts the target database's connection settings from a SQL sink's configuration, in the same
+/// way as the server does.
 pub(super) fn sink_settings(config: &Value) -> Option<ConnectionSettings> {
     let mut url = DatabaseUrl::parse(config["connection.url"].as_str()?).ok()?;
     let user = config["connection.username"].as_str().filter(|user| !user.is_empty());
@@ -306,11 +316,11 @@ pub(super) fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CliE
     })
 }
 
-/// Returns the tables that a source connector's include and exclude lists select, and their
-/// partitions.
+/// Returns the tables and partitions that a source connector captures, according to its include and
+/// exclude lists.
 ///
-/// The rules match the connector's. Excluding a table also excludes its partitions. A tool's
-/// temporary work table is selected only by its exact name.
+/// As in the connector, excluding a table also excludes its partitions. A migration tool's
+/// temporary work table is included only if it is listed by its exact name.
 pub(super) fn selected(config: &Value, tables: &[Listed]) -> Result<Vec<Listed>, CliError> {
     let [databases, schemas, names] =
         ["database", "schema", "table"].map(|it| name_filter(config, it));

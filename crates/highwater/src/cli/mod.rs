@@ -1,5 +1,5 @@
-//! The commands. `args` defines them, `api` calls a server, and the other modules run them.
-//! Can use every other folder.
+//! The command-line commands. `args` defines their arguments, `api` is the client for the server,
+//! and the other modules implement the commands. This module may depend on all others in the crate.
 
 mod api;
 pub(crate) mod args;

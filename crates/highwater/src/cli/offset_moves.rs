@@ -108,7 +108,8 @@ impl Move<'_> {
     }
 }
 
-/// Returns one line for each sentence, with the label on the first line.
+/// Turns a JSON array of sentences into output rows of label and text. Only the first row shows
+/// `label`.
 fn lines(label: &'static str, sentences: &Value) -> impl Iterator<Item = (&'static str, String)> {
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
     labels.zip(items(sentences).iter().map(plain))

@@ -153,7 +153,8 @@ fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>
     given.iter().map(pair).collect()
 }
 
-/// Returns the entry with the offset fields in `remove` removed and those in `fields` set.
+/// Edits a stored offset: removes the fields named in `remove`, and sets the `FIELD=VALUE` pairs in
+/// `fields`.
 fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CliError> {
     let offset = entry["offset"]
         .as_object_mut()

@@ -1,5 +1,8 @@
-//! Finds the connectors that replicate one database into another, and reads from their settings
-//! what the copy lacks on purpose. Used by `verify` and `cutover`.
+//! Finds the source connector and the sink that replicate one database into another, for `highwater
+//! verify` and `highwater cutover`.
+//!
+//! Their settings show which differences between the databases are intended, such as excluded
+//! columns.
 
 use highwater_connector::{name_pattern, qualified_name};
 use highwater_database::conversion::Rules;
@@ -29,7 +32,7 @@ impl Connector {
         answer.as_object().into_iter().flatten().map(connector).collect()
     }
 
-    /// Returns a setting in lower case, or an empty string.
+    /// Returns the value of a connector setting in lower case, or an empty string if it is not set.
     pub(super) fn setting(&self, key: &str) -> String {
         self.config[key].as_str().unwrap_or_default().trim().to_lowercase()
     }
@@ -51,13 +54,14 @@ impl Connector {
 pub(super) struct Pipeline {
     pub(super) source: Connector,
     pub(super) sink: Connector,
-    /// Whether the connectors have the hosts and ports of the URLs too. The server may know a host
-    /// by another name.
+    /// Whether the connectors' hosts and ports also match the database URLs on the command line.
+    /// This can be false for the same database, because a host can have several names.
     pub(super) has_same_hosts: bool,
 }
 
 impl Pipeline {
-    /// Returns the pipelines between databases with the names of `source` and `target`.
+    /// Returns the pipelines that replicate from `source` to `target`. Databases are matched by
+    /// database name only, not by host.
     pub(super) fn between(all: &[Connector], source: &Endpoint, target: &Endpoint) -> Vec<Self> {
         let ([host, port, database], mut found) = (source.place(), Vec::new());
         for sink in all {
@@ -84,8 +88,11 @@ impl Pipeline {
         plain(&self.sink.config["topics"])
     }
 
-    /// Makes a comparison use the sink's table names and conversion rules, and leave out the columns
-    /// that the connectors exclude or mask. `tables` are the source's tables.
+    /// Adjusts the comparison `options` to match this pipeline. `tables` are the source database's
+    /// tables.
+    ///
+    /// The comparison then uses the sink's table names and conversion rules. It ignores columns
+    /// that the connectors exclude or mask.
     pub(super) async fn configure(
         &self,
         api: &Api,
@@ -117,8 +124,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Returns what to do about tables that differ. Advises a snapshot only for the tables that it can
-    /// repair.
+    /// Returns advice for the user on repairing the tables that differ between source and target.
+    /// Recommends a snapshot only for tables that a snapshot can repair.
     pub(super) fn advice(&self, tables: &[Listed], different: &[&TableReport]) -> String {
         let captured = selected(&self.source.config, tables).unwrap_or_else(|_| tables.to_vec());
         let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
@@ -143,7 +150,8 @@ impl Pipeline {
         sentences.join("; ")
     }
 
-    /// Explains why a snapshot cannot make a table equal, or returns `None` if it can.
+    /// Returns the reason why a new snapshot would not make a target table equal to its source
+    /// table. Returns `None` if a snapshot would repair the table.
     fn obstacle(&self, report: &TableReport, is_captured: bool) -> Option<String> {
         let (source, sink, table) = (&self.source, &self.sink, &report.source);
         let [missing, extra, different, _] = report.counts;

@@ -34,7 +34,8 @@ pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(
     }
 }
 
-/// Allows every path, because a command's user may read any file that the operating system permits.
+/// Returns an `AllowedPaths` that permits every path. A local command needs no restriction beyond
+/// the operating system's file permissions.
 fn anywhere() -> AllowedPaths {
     AllowedPaths::new("the file system", [PathBuf::from("/")])
 }

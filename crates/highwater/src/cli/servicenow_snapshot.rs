@@ -1,5 +1,8 @@
-//! `highwater snapshot` for a ServiceNow source, which keeps snapshots in its offsets. A request
-//! stops the connector, changes the offsets, and returns the connector to its earlier state.
+//! `highwater snapshot` for a ServiceNow source connector, which stores snapshot requests in its
+//! offsets.
+//!
+//! The command stops the connector, edits the offsets, and then restores the connector's previous
+//! state.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,8 +28,8 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Returns the ServiceNow source of this name, or `None` for another kind of connector. Also
-    /// returns `None` on an error, which the snapshots API then reports.
+    /// Looks up the ServiceNow source connector called `name`. Returns `None` if it is another kind
+    /// of connector or if the lookup fails. The caller's next request then reports the error.
     pub(super) async fn find(api: &'a Api, name: &'a str) -> Option<Self> {
         let config = api.get(&format!("/connectors/{}/config", segment(name))).await.ok()?;
         let properties = serde_json::from_value(config).ok().filter(Snapshots::apply_to)?;

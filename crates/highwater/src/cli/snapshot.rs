@@ -13,7 +13,8 @@ use crate::output::{self, Output, items, plain, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time for which `--wait` tolerates a restarting task.
+/// Maximum time for which `highwater snapshot --wait` keeps waiting while the connector's task is
+/// not running, such as during a restart.
 const GRACE: Duration = Duration::from_secs(60);
 
 /// Maximum wait for a running task to report a snapshot job after it has accepted the snapshot
@@ -127,7 +128,7 @@ struct Request {
     /// The request's `--since`, `--until` and `--where` flags, for the retry command that an error
     /// suggests.
     flags: String,
-    /// The tables for which a progress report has already shown this request's snapshot job.
+    /// The tables whose snapshot job for this request has appeared in a progress report.
     taken: Vec<Value>,
 }
 

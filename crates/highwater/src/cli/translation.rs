@@ -47,8 +47,8 @@ fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret { "********" } else { value }
 }
 
-/// Fails with `code` if a property needs manual translation, or if `refused` lists a problem in the
-/// translated configuration.
+/// Fails with error code `code` if the translated configuration needs manual work. That is the case
+/// if a property could not be translated, or if `refused` lists a validation problem.
 ///
 /// Problems with `${provider:key}` values are ignored, because this command cannot resolve such
 /// references.
@@ -71,8 +71,8 @@ pub(crate) fn complete(
         .remedy("complete the configuration manually, then run highwater connector validate --file FILE"))
 }
 
-/// Returns true if the value contains a `${provider:key}` reference. A template variable has no
-/// colon.
+/// Returns true if the value contains a secret reference such as `${env:NAME}`. A template variable
+/// such as `${topic}` has no colon and does not count.
 fn is_reference(value: &str) -> bool {
     value.split("${").skip(1).any(|rest| rest.split('}').next().is_some_and(|it| it.contains(':')))
 }

@@ -54,7 +54,8 @@ fn failure(text: &str, arguments: &[String]) -> CliError {
     CliError::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
 }
 
-/// Returns true for a tip that suggests a word which only looks similar, such as `set` for `reset`.
+/// Returns true if `line` is a clap suggestion for a word that looks similar but means something
+/// else, such as `set` for `reset`.
 fn is_misleading(line: &str, message: &str) -> bool {
     let quoted =
         |text| str::split(text, '\'').skip(1).step_by(2).map(|it| it.trim_start_matches('-'));

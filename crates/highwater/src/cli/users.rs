@@ -131,8 +131,8 @@ fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<
     file.change(edited).map_err(CliError::from)
 }
 
-/// Creates a token. With `--to-file`, the file is written before the token is activated, so a
-/// failed write leaves no active token that nobody has.
+/// Creates an authentication token for a user. With `--to-file`, writes the file before activating
+/// the token, so that a failed write does not leave an unusable token active.
 fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliError> {
     let UserToken { name, label, to_file, .. } = asked;
     let (token, new) = Token::mint(label)?;

@@ -129,7 +129,8 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    /// Compares the rows of the source and the target, and then their other objects.
+    /// Compares the rows of the source and target databases. Then compares their indexes, sequences
+    /// and large objects.
     pub(super) async fn of(
         [source, target]: [&mut Endpoint; 2],
         scope: Scope<'_>,
@@ -151,8 +152,11 @@ impl Verdict {
         !self.reports.is_empty() && self.reports.iter().all(TableReport::is_equal)
     }
 
-    /// Fails unless all rows are equal. With `is_strict`, also fails if there is a note. `tables` are
-    /// the source's tables, and `pipeline` is the pipeline that copies them, if it is known.
+    /// Returns an error unless the source and target have the same rows. If `is_strict` is true,
+    /// other differences, such as a missing index, are errors too.
+    ///
+    /// `tables` are the source's tables. `pipeline` is the pipeline that replicates them, if it is
+    /// known.
     pub(super) fn outcome(
         &self,
         pipeline: Option<&Pipeline>,
@@ -189,7 +193,8 @@ impl Verdict {
         })
     }
 
-    /// Formats the report, with or without the notes.
+    /// Formats the comparison result as text. If `has_notes` is true, includes the notes about
+    /// other differences, such as missing indexes.
     pub(super) fn text(&self, has_notes: bool) -> String {
         let rows: Vec<_> = self.reports.iter().map(table_row).collect();
         let mut sections =
@@ -219,8 +224,10 @@ pub(super) async fn sinks_of(target: &mut Database) -> Vec<String> {
     rows.unwrap_or_default().into_iter().flatten().collect()
 }
 
-/// Asks the server for the pipeline that writes the target. `sinks` have a checkpoint there; if there
-/// is none, no server is contacted.
+/// Asks the server for the pipeline that writes to the target database.
+///
+/// `sinks` names the sinks that have a checkpoint in the target. If it is empty, returns `None`
+/// without contacting the server.
 async fn find_pipeline(
     cli: &Cli,
     arguments: &VerifyArguments,
@@ -244,8 +251,8 @@ async fn find_pipeline(
     Some((api, pipeline))
 }
 
-/// Waits until a source connector, and its sinks into `target`, have delivered everything that is
-/// committed.
+/// Waits until a source connector and its sinks have delivered all changes committed so far to the
+/// `target` database.
 async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Result<(), CliError> {
     let mut progress = output::Progress::new();
     progress.say(&format!("waiting for connector {}", safe(connector)));
@@ -302,7 +309,8 @@ fn sinks_into<'a>(
         .collect()
 }
 
-/// Returns an error once a connector has failed, or is paused or stopped.
+/// Polls a connector's status until the connector fails, is paused or is stopped. Then returns an
+/// error that describes that state.
 pub(super) async fn halted(api: &Api, sink: &str) -> CliError {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -324,7 +332,7 @@ pub(super) async fn halted(api: &Api, sink: &str) -> CliError {
     }
 }
 
-/// Lists the tables to compare. Each of the `named` ones must exist.
+/// Lists the source tables to compare. Fails if a table in `named` does not exist.
 async fn tables(
     source: &mut Database,
     form: &dyn UrlForm,
@@ -350,7 +358,8 @@ fn safe(text: impl std::fmt::Display) -> String {
     printable(text.to_string().as_bytes())
 }
 
-/// Returns what to do about tables that differ, if their pipeline is unknown.
+/// Returns general advice for the user on repairing the tables that differ. Used when the pipeline
+/// that replicates them is unknown.
 fn general_advice(different: &[&TableReport]) -> String {
     let has_column = |report: &&TableReport| {
         !report.missing_columns.is_empty() || report.counts[DifferenceKind::Different as usize] > 0
@@ -370,7 +379,8 @@ fn general_advice(different: &[&TableReport]) -> String {
     sentences.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// Fails if there is no table, or if a table is not known to be equal.
+/// Fails if no table was compared, or if any table was not confirmed to be equal in the source and
+/// target databases.
 fn completeness(reports: &[TableReport]) -> Result<(), CliError> {
     if reports.is_empty() {
         let what = "the source has no tables to compare";

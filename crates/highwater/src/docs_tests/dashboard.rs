@@ -26,8 +26,8 @@ struct Named {
     labels: BTreeSet<String>,
 }
 
-/// Splits an expression into the words outside string literals, each with the text before and after
-/// it.
+/// Splits a Prometheus query into words, skipping string literals. Returns each word together with
+/// the text before it and the text after it.
 fn words(expression: &str) -> Vec<(String, String, String)> {
     let outside: String =
         expression.split('"').step_by(2).collect::<Vec<_>>().join("\u{1}").replace("[$", "[");
@@ -80,7 +80,8 @@ fn metric<'a>(all: &'a [Metric], name: &str) -> Option<&'a Metric> {
     })
 }
 
-/// Returns the unknown metrics and labels of one panel target.
+/// Returns the metrics and labels that a dashboard query or its legend uses but that the metrics
+/// reference does not list.
 fn problems(all: &[Metric], expression: &str, legend: &str) -> Vec<String> {
     let Named { metrics, mut labels } = named(expression);
     labels.extend(in_legend(legend));

@@ -2,7 +2,8 @@
 
 use highwater_connector::{ConfigKey, KeyType};
 
-/// The start of the documentation of a key that is accepted only for compatibility.
+/// The prefix that marks a configuration key's description if the key is accepted only for
+/// compatibility and has no effect.
 pub(super) const IGNORED_PREFIX: &str = "Ignored: ";
 
 /// Returns a table of the keys, followed by a list of those that have no effect.
@@ -31,7 +32,7 @@ pub(super) fn defaults_table(keys: &[ConfigKey]) -> String {
     format!("| key | default |\n|---|---|\n{}", keys.iter().map(row).collect::<String>())
 }
 
-/// The names of configuration keys that have the same description, and that description.
+/// A description, and the names of all configuration keys that share it.
 pub(super) struct Group {
     pub(super) names: String,
     pub(super) text: String,

@@ -1,8 +1,11 @@
-//! Checks every `highwater` command in the Markdown pages against the argument parser. Runs none.
+//! Checks that the argument parser accepts every `highwater` command in the Markdown documentation.
+//! No command is run.
 //!
-//! A command in a shell block must be complete. Elsewhere, a command that has only subcommands,
-//! flags and placeholders is a mention, which may omit required arguments. A placeholder is a word
-//! in capitals, a shell variable, or a word with an ellipsis; it stands for any one value.
+//! A command in a shell code block must be complete. In other text, a command may omit required
+//! arguments if it consists only of subcommands, flags and placeholders.
+//!
+//! A placeholder stands for any one value. It is a word in capitals, a shell variable, or a word
+//! with an ellipsis.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +18,7 @@ use crate::cli::args::Cli;
 const PREFIXES: &[&str] =
     &["$", "!", "do", "else", "env", "exec", "if", "sudo", "then", "time", "until", "while"];
 
-/// One call of `highwater` on a page.
+/// One `highwater` command line found in a documentation page.
 struct Example {
     words: Vec<String>,
     in_shell_block: bool,
@@ -110,7 +113,8 @@ fn is_placeholder(word: &str) -> bool {
         || (word.contains(char::is_uppercase) && !word.contains(char::is_lowercase))
 }
 
-/// Returns the parser without environment variables. With `any_value`, it accepts every value.
+/// Returns a copy of the argument parser that ignores environment variables. If `any_value` is
+/// true, the copy does not validate argument values.
 fn parser(command: Command, any_value: bool) -> Command {
     let names: Vec<String> =
         command.get_subcommands().map(|child| child.get_name().to_owned()).collect();
@@ -127,8 +131,10 @@ fn parser(command: Command, any_value: bool) -> Command {
     })
 }
 
-/// A checker of example commands. It has two parsers, one for structure and one for values, because
-/// a parser that rejects a placeholder value does not check the remaining words.
+/// Checks example commands with two argument parsers. One checks only the command's structure, and
+/// the other also checks the values.
+///
+/// Both are needed because a parser stops at the first placeholder that is not a valid value.
 struct Checker {
     structure: Command,
     values: Command,

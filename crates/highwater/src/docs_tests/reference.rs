@@ -53,7 +53,7 @@ fn topic_table() -> String {
     format!("| key | default | what it does |\n|---|---|---|\n{rows}")
 }
 
-/// Returns the table of client overrides that the worker honours.
+/// Returns the Markdown table of the Kafka client settings that a connector may override.
 fn honoured_table() -> String {
     let keys = [highwater_worker::worker_keys(), highwater_worker::sink_keys()].concat();
     let is_honoured = |key: &&ConfigKey| {
@@ -107,7 +107,8 @@ fn client_overrides_reference_matches_the_code() {
     holds(&page, &fresh);
 }
 
-/// Returns the restricted keys and the ignored keys of Debezium's PostgreSQL connector.
+/// Returns two lists of Debezium PostgreSQL configuration keys: those for which Highwater accepts
+/// only some values, and those that it ignores.
 fn debezium_classes() -> (Vec<Restricted>, Vec<Ignored>) {
     let (restricted, ignored) = highwater_postgres::UNIMPLEMENTED_KEYS;
     ([restricted, RESTRICTED].concat(), [ignored, IGNORED].concat())

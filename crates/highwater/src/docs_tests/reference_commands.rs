@@ -18,11 +18,12 @@ stream, topic or user that the command works on.
 
 ";
 
-/// Maximum number of words in a help text that the reference repeats. A longer text is replaced
-/// with a pointer to its first use.
+/// Maximum length, in words, of a help text that the command-line reference prints more than once.
+/// A longer text is printed once and then referred to.
 const MAX_REPEATED_WORDS: usize = 4;
 
-/// Descriptions of arguments that only repeat the usage line.
+/// Argument descriptions that the command-line reference omits, because they add nothing to the
+/// usage line.
 const OBVIOUS: [&str; 4] =
     ["The connector name", "The stream name", "The topic name", "The user name"];
 

@@ -59,7 +59,7 @@ fn example(keys: &[ConfigKey]) -> String {
     text
 }
 
-/// Uncommenting any key must yield a key that the server accepts.
+/// Checks that the server accepts every commented-out key in the example configuration file.
 #[test]
 fn example_keys_match_the_server_keys() {
     let definition = crate::settings::definition();

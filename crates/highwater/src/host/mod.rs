@@ -1,5 +1,5 @@
-//! The machine that the server runs on: disk, open files, addresses and systemd. Uses no other
-//! folder.
+//! Access to the host machine: disk space, open-file limits, listen addresses and systemd. Depends
+//! on no other top-level folder of this crate.
 
 pub(crate) mod checks;
 mod disk_quota;

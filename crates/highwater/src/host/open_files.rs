@@ -32,8 +32,10 @@ impl OpenFiles {
         self.0
     }
 
-    /// Returns `wanted`, capped at 1/`parts` of the open-file limit, so that clients cannot use up
-    /// the descriptors that the log needs. `key` names the setting in the warning.
+    /// Returns the connection limit to use: the smaller of `wanted` and the open-file limit divided
+    /// by `parts`. This leaves file descriptors for the log.
+    ///
+    /// If the limit is reduced, logs a warning that names the setting `key`.
     pub(crate) fn connections(self, key: &str, wanted: usize, parts: u64) -> usize {
         let most = usize::try_from(self.0 / parts).unwrap_or(usize::MAX).max(1);
         if most < wanted {

@@ -43,11 +43,11 @@ pub(crate) fn describe_metrics() {
     }
 }
 
-/// The identity of an admitted request.
+/// The identity of an HTTP request that has passed the access check.
 pub(crate) struct Admitted {
     pub(crate) pass: Session,
-    /// The user name to pass on if this request is forwarded to another server. Set only if the
-    /// request has no `Authorization` header.
+    /// The user name to send along if this request is forwarded to another Highwater server. Set
+    /// only if the request has no `Authorization` header.
     pub(crate) caller: Option<Caller>,
 }
 
@@ -58,7 +58,8 @@ pub(crate) enum Denial {
     NoLogin,
     /// The credentials are invalid. The client is not told which part is wrong.
     Failed,
-    /// The ticket is unknown, used, expired or for another stream.
+    /// The single-use ticket for opening a stream is unknown, already used, expired, or was issued
+    /// for another stream.
     TicketInvalid,
     /// Too many logins from the client's address have failed.
     Throttled,
@@ -236,8 +237,8 @@ impl HttpAccess {
         Ok(Some(Admitted { pass, caller: caller(who, &request) }))
     }
 
-    /// Authenticates a request. Headers take precedence over the connection's certificate, because
-    /// a worker forwards other users' requests.
+    /// Authenticates an HTTP request. Credentials in headers take precedence over the TLS client
+    /// certificate, because a server uses its own certificate when it forwards a user's request.
     pub(crate) async fn who(&self, request: &AccessRequest) -> Result<Session, Denial> {
         if let Some((ticket, stream)) = request.ticket.as_deref().zip(request.stream()) {
             let pass = self.tickets.redeem(ticket, stream, Instant::now());
@@ -339,8 +340,10 @@ impl HttpAccess {
     }
 }
 
-/// Returns the user name to pass on if the request is forwarded, because a client certificate
-/// cannot be forwarded. Returns `None` if the request has an `Authorization` header.
+/// Returns the user name to send along if the request is forwarded to another server, which cannot
+/// see the user's client certificate.
+///
+/// Returns `None` if the request has an `Authorization` header.
 fn caller(who: Principal, request: &AccessRequest) -> Option<Caller> {
     match who {
         Principal::User(name) if request.authorization.is_none() => Some(Caller(name.to_string())),
@@ -348,8 +351,8 @@ fn caller(who: Principal, request: &AccessRequest) -> Option<Caller> {
     }
 }
 
-/// Returns a header's value. A repeated header yields an empty, invalid value, because each copy
-/// could name a different user.
+/// Returns the value of a header that must occur only once. If it is repeated, returns an empty
+/// value that fails authentication, because the copies could name different users.
 fn only(headers: &HeaderMap, name: &HeaderName) -> Option<HeaderValue> {
     let mut all = headers.get_all(name).iter();
     let first = all.next()?;

@@ -13,7 +13,8 @@ use crate::error::CliError;
 /// Time before a certificate expires at which the doctor starts to warn, in seconds.
 const EXPIRY_WARNING_SECONDS: i64 = 21 * 24 * 60 * 60;
 
-/// A listener that can use TLS. Determines the names of its keys, flags and metrics.
+/// Identifies the Kafka or the HTTP listener, to select its TLS configuration keys, flags and
+/// metric names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Listener {
     Kafka,

@@ -1,4 +1,5 @@
-//! TLS, users and access checks for the Kafka and HTTP listeners. Uses no other folder.
+//! TLS, users and access checks for the Kafka and HTTP listeners. Depends on no other top-level
+//! folder of this crate.
 
 pub(crate) mod access;
 pub(crate) mod http;

@@ -1,8 +1,8 @@
-//! Host and origin checks of the HTTP listener (rule A3), as pure functions of the request headers.
+//! Checks the `Host` and `Origin` headers of HTTP requests (rule A3). No I/O.
 //!
-//! A browser sends a page's requests to loopback like to any other address. The `Host` check
-//! defeats DNS rebinding. The `Origin` and `Sec-Fetch-Site` checks defeat cross-site requests and
-//! cross-site WebSockets, which no preflight protects.
+//! Any web page can make a browser send requests to a loopback address. The `Host` check prevents
+//! DNS rebinding. The `Origin` and `Sec-Fetch-Site` checks block cross-site requests. They also
+//! block cross-site WebSockets, which have no CORS preflight.
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, Request, StatusCode, header};
@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, Method, Request, StatusCode, header};
 /// The reason why a request is rejected because of its headers or body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// `Host` is neither loopback nor configured.
+    /// The `Host` header names neither a loopback address nor a configured host.
     Host,
     /// The request comes from another site's page.
     Origin,

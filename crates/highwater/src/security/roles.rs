@@ -54,8 +54,8 @@ pub(crate) fn sees_row_data(pass: &Session) -> bool {
     pass.sight().is_none()
 }
 
-/// Placeholder for a resource name that is in the request body instead of the path. Such a request
-/// needs a grant on all resources of that type.
+/// Wildcard resource name, used when a request names its resource in the body instead of the path.
+/// Such a request needs a grant on all resources of that type.
 pub(super) const ANY: &str = "*";
 
 /// Splits a path into its decoded segments. A final slash is ignored.

@@ -8,8 +8,8 @@ use highwater_access::{Session, Token};
 use parking_lot::Mutex;
 use ring::hmac;
 
-/// Fixed lifetime of a session. An open page refreshes itself, so an idle timeout would never
-/// expire.
+/// Lifetime of a web console session, counted from login. An idle timeout would not work, because
+/// an open page refreshes itself.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// Maximum number of sessions per user. A further login ends the user's oldest session.
@@ -59,7 +59,7 @@ impl Sessions {
         self.open.lock().remove(secret);
     }
 
-    /// Returns the CSRF token that the forms of `owner` must carry.
+    /// Returns the CSRF token for web console forms, which is an HMAC of `owner`.
     pub(crate) fn form_token(&self, owner: &str) -> String {
         BASE64_URL_SAFE_NO_PAD.encode(hmac::sign(&self.form_key, owner.as_bytes()))
     }

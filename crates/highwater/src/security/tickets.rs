@@ -39,7 +39,8 @@ impl Tickets {
         Some(secret)
     }
 
-    /// Uses up a ticket, and returns its user's login if the ticket opens `stream`.
+    /// Consumes a single-use ticket. Returns the session of the ticket's user if the ticket is
+    /// valid for `stream`.
     pub(crate) fn redeem(&self, secret: &str, stream: &str, now: Instant) -> Option<Session> {
         let ticket = self.0.lock().remove(secret)?;
         let is_valid = ticket.expires > now && ticket.stream == stream && ticket.pass.holds();

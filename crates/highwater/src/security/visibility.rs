@@ -29,16 +29,16 @@ pub(crate) fn sees_all_parts(pass: &Session) -> bool {
     [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
 }
 
-/// Returns true if the user may describe the resource. Always true for an internal topic, whose
-/// name and size count as information about the cluster.
+/// Returns true if the user has `Describe` permission on the resource. Always true for an internal
+/// topic, because its name and size count as cluster information.
 fn describes(pass: &Session, resource: Resource<'_>) -> bool {
     matches!(resource, Resource::Topic(name) if is_internal(name))
         || pass.allows(Operation::Describe, resource)
 }
 
 impl Listing {
-    /// Returns the kind of listing that a request asks for, or `None` if the permission for the
-    /// path covers the whole response.
+    /// Returns the kind of filtering that the response to this request needs. Returns `None` if
+    /// permission for the request's path is enough to see the whole response.
     pub(crate) fn of(method: &Method, path: &str) -> Option<Self> {
         if method != Method::GET {
             return None;
@@ -69,10 +69,10 @@ impl Listing {
         }
     }
 
-    /// Returns the part of a response body that the user may see.
+    /// Returns the response body without the parts that the user may not see.
     ///
     /// # Errors
-    /// If a body that should be JSON is not.
+    /// Fails if a body that should be JSON cannot be parsed.
     pub(crate) fn filter(&self, body: &str, pass: &Session) -> serde_json::Result<String> {
         if *self == Self::Metrics {
             return Ok(body
@@ -182,8 +182,8 @@ fn filter_findings(report: &mut Value, pass: &Session) {
     }
 }
 
-/// Returns true if the user may describe every connector, stream and topic in the labels of one
-/// Prometheus text line.
+/// Returns true if the user may see this line of Prometheus output. The user needs `Describe`
+/// permission on every connector, stream and topic that the line's labels name.
 fn shows_series(line: &str, pass: &Session) -> bool {
     let labels = line.split_once('{').filter(|_| !line.starts_with('#'));
     let mut rest = labels.map_or("", |(_, labels)| labels);

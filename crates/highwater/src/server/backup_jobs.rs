@@ -1,9 +1,9 @@
-//! `/highwater/v1/backup` and `/highwater/v1/restore`: backup and restore jobs, which the server
-//! runs one at a time.
+//! The endpoints `/highwater/v1/backup` and `/highwater/v1/restore`. The server runs one backup or
+//! restore job at a time.
 //!
-//! The server accesses files with its own privileges, whoever the caller is. It therefore uses only
-//! paths inside `backup.dir` (rule A4), and for a restore also `archive.dir`. Requests are accepted
-//! only over loopback, whatever the listener's address.
+//! A job accesses files with the server's privileges. Paths must therefore be inside `backup.dir`
+//! (rule A4). A restore may also read from `archive.dir`. Only requests from a loopback address are
+//! accepted.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Component, Path, PathBuf};

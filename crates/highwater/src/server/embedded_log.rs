@@ -28,7 +28,7 @@ const LOG_CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Disk space reserved so that topic deletion and retention work on a full disk, in bytes.
 const DISK_RESERVE: u64 = 8 << 20;
 
-/// Divisor of the open-file limit: Kafka connections get at most half of it.
+/// Limits Kafka connections to the process's open-file limit divided by this number.
 const KAFKA_FILES: u64 = 2;
 
 pub(crate) struct EmbeddedLog {
@@ -36,8 +36,8 @@ pub(crate) struct EmbeddedLog {
     pub(crate) guard: OpenKafkaSecurity,
     coordinator: Coordinator,
     broker: Broker,
-    /// The listener for the server's own components, independent of the advertised address (rule
-    /// L9).
+    /// A private Kafka listener for the server's own components. They can reach it regardless of
+    /// the advertised address (rule L9).
     private: Broker,
     /// Credentials for the private listener, generated at each start.
     own: Security,

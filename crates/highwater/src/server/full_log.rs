@@ -1,5 +1,5 @@
-//! Builds the one error with which the doctor, the overview and the worker report that the log is
-//! out of space.
+//! Builds the error that reports that the log is out of disk space. The doctor, the overview and
+//! the worker all use this error.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use jiff::Timestamp;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Free-inode count below which the volume counts as out of inodes. A failed attempt to create a
-/// partition or a segment can leave some inodes free.
+/// The volume counts as out of inodes if fewer than this many are free. The threshold is above zero
+/// because creating a partition or a segment can fail with a few inodes left.
 const FEW_INODES: u64 = 8;
 
 const FREE_TOPIC: &str = "lower a topic's retention with `highwater topic set TOPIC retention.ms=MS` (it frees whole segments, so MS may have to be small), delete \
@@ -28,14 +28,15 @@ pub(super) async fn follow(log: Log, worker: Worker) {
     }
 }
 
-/// Returns the error finding of a full log.
+/// Returns the doctor's error finding if the log is out of space, and otherwise `None`.
 pub(super) fn finding(usage: &Usage) -> Option<Finding> {
     let (error, since) = condition(usage)?;
     let reason = format!("writes have been rejected since {since:.0}; kept: {}", error.kept);
     Some(Finding { reason, ..Finding::from_error(&error) }.about("log"))
 }
 
-/// Returns the error of a full log, and the time since which writes are rejected.
+/// If the log is out of space, returns the error to report and the time at which the log began to
+/// reject writes.
 pub(super) fn condition(usage: &Usage) -> Option<(ConnectorError, Timestamp)> {
     let full = usage.full.as_ref()?;
     let (what, remedy) = match full.cause {

@@ -1,5 +1,7 @@
-//! `highwater server`: starts the log, broker, worker and streams in this order, and stops each
-//! before the parts that it depends on. Uses `settings`, `security` and `host`.
+//! `highwater server`: starts the log, the broker, the worker and the streams, in that order. At
+//! shutdown, each component stops before those that it depends on.
+//!
+//! Depends on the `settings`, `security` and `host` modules.
 
 mod backup_jobs;
 mod banner;
@@ -53,9 +55,9 @@ const HTTP_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Error code for an HTTP address that cannot be bound.
 pub(crate) const HTTP_ADDRESS: &str = "HTTP_ADDRESS";
 
-/// Divisor of the open-file limit: HTTP connections get at most a tenth of it.
+/// Limits HTTP connections to the process's open-file limit divided by this number.
 const HTTP_FILES: u64 = 10;
-/// Divisor of the open-file limit: stream connections get at most a quarter of it.
+/// Limits stream connections to the process's open-file limit divided by this number.
 const STREAM_FILES: u64 = 4;
 
 pub(crate) async fn run(flags: &ServerFlags, plugins: Plugins) -> Result<(), CliError> {
@@ -305,8 +307,8 @@ async fn start_worker(
     })
 }
 
-/// Returns the error for a group that Kafka Connect workers already use. Both kinds of worker would
-/// run the same connectors.
+/// Returns the startup error for a worker group ID that Kafka Connect workers already use. Sharing
+/// the group would make both products run the same connectors.
 fn group_taken(group: &str, error: &WorkerError) -> CliError {
     CliError::new(Exit::Refused, "WORKER_GROUP_TAKEN", error.to_string())
         .kept("everything: no connector was started and none was changed")

@@ -98,8 +98,8 @@ impl Readiness {
         self.refusal()
     }
 
-    /// Returns the 503 response of a server that is not ready. It has the fields of Kafka Connect's
-    /// health check (KIP-1017), of Connect's errors and of rule U3.
+    /// Returns the 503 response of a server that is not ready. The body combines the fields of
+    /// Kafka Connect's health check (KIP-1017), Connect's errors and Highwater's errors (rule U3).
     pub(crate) fn refusal(&self) -> Response {
         let stopping = self.phase() == Phase::Stopping;
         let (status, code, remedy) = if stopping {

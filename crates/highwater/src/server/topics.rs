@@ -1,4 +1,5 @@
-//! Reads topics over HTTP, for the console: the list, records, and a connector's tables.
+//! HTTP endpoints with which the web console lists topics, reads their records, and lists a
+//! connector's tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,13 +31,14 @@ const MAX_RECORDS: usize = 500;
 /// Byte budget for the keys, values and headers of one response. Longer ones are truncated.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Bytes charged for the JSON around one header, so that empty headers count too.
+/// Bytes that each record header counts against the response size limit, in addition to its name
+/// and value. This covers the JSON syntax, so that empty headers also count.
 const HEADER_OVERHEAD: usize = 24;
 
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// Time limit for reading in one request. The response then reports the offset at which to
-/// continue.
+/// Maximum time that one HTTP request spends reading records. When the time is up, the response
+/// reports the offset at which to continue.
 const READ_BUDGET: Duration = Duration::from_secs(3);
 
 /// Maximum number of concurrent searches, so that they cannot occupy every core.
@@ -93,7 +95,8 @@ async fn list(
 struct Selection {
     /// The partition to read. The default is the first partition that has records.
     partition: Option<i32>,
-    /// The first offset. The default is the start for a search, and otherwise near the end.
+    /// The first offset to read. By default, a search starts at the beginning of the partition, and
+    /// any other read starts near the end.
     from: Option<i64>,
     limit: Option<usize>,
     /// Text that the key or the value must contain.
@@ -201,7 +204,8 @@ async fn read(
     }))
 }
 
-/// Returns the partitions that hold any bytes, or none if the cluster does not report sizes.
+/// Returns the indexes of a topic's non-empty partitions. Returns an empty list if the cluster does
+/// not report partition sizes.
 async fn filled_partitions(cluster: &Cluster, topic: &str) -> Vec<i32> {
     let sizes = cluster.admin.partition_sizes().await.unwrap_or_default().into_iter();
     sizes

@@ -1,4 +1,4 @@
-//! Settings of archive and backups.
+//! Settings for the segment archive and for backups.
 
 use std::path::{Path, PathBuf};
 
@@ -26,8 +26,8 @@ pub(crate) fn archive(config: &Config) -> Result<Option<ArchiveConfig>, Problem>
     Ok(folder(config, "archive.dir")?.map(|dir| ArchiveConfig { dir, by_default }))
 }
 
-/// Reads the folder of archives or backups. It must not overlap the data folder, because each would
-/// read the other's files as its own.
+/// Returns the archive or backup folder that `key` configures. Rejects a folder that overlaps the
+/// data folder, because the log and the backup would mistake each other's files for their own.
 pub(crate) fn folder(config: &Config, key: &str) -> Result<Option<PathBuf>, Problem> {
     let text = config.text(key).trim();
     if text.is_empty() {

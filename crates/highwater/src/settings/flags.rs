@@ -78,7 +78,8 @@ pub(crate) struct ServerFlags {
     pub(crate) check: bool,
 }
 
-/// Reads HOST:PORT. Of a host name's addresses, IPv4 is preferred, because more clients try it.
+/// Parses and resolves `HOST:PORT`. If the host name has several addresses, prefers IPv4, because
+/// more clients try IPv4.
 pub(crate) fn socket_address(text: &str) -> Result<SocketAddr, String> {
     let expected = "it must be a host and a port, such as 127.0.0.1:9092 or localhost:9092";
     let addresses =

@@ -517,7 +517,8 @@ fn is_embedded(key: &str) -> bool {
     key == "data_dir" || of_kafka || TABLES.iter().any(|table| key.starts_with(table))
 }
 
-/// Reads a connection limit. The key's definition limits the range.
+/// Returns the connection limit that `key` configures. The value's range has already been
+/// validated.
 fn connections(config: &Config, key: &str) -> usize {
     usize::try_from(config.int(key)).unwrap_or(usize::MAX)
 }
@@ -572,8 +573,8 @@ fn invalid(what: &str) -> CliError {
         .remedy("correct the setting (docs/reference/configuration.md lists every key), then validate it with `highwater server --check`")
 }
 
-/// Checks a listener's address (rules A2 and L9). A non-loopback address requires `allowed`. A
-/// wildcard address also requires an advertised address.
+/// Validates a listener's address (rules A2 and L9). A non-loopback address is rejected unless
+/// `allowed` is true. A wildcard address such as `0.0.0.0` also requires `advertise`.
 fn check_listener(
     flag: &str,
     address: SocketAddr,
@@ -857,7 +858,7 @@ mod tests {
         assert!(what.contains("--kafka-listen and --http-listen"), "{what}");
     }
 
-    /// Rule T5: any file content yields either settings or an error.
+    /// Checks that any settings file yields either settings or an error, never a panic (rule T5).
     #[test]
     fn arbitrary_settings_file_never_panics() {
         use highwater_fuzz::trial::{Memory, Trial};

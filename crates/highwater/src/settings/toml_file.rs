@@ -2,7 +2,7 @@
 
 use super::Values;
 
-/// Returns the file's values, or the cause of an error. The cause never quotes a value.
+/// Parses TOML text into flat keys and values. An error message never quotes a value from the file.
 pub(super) fn read(text: &str) -> Result<Values, String> {
     let text: Vec<String> = text.lines().map(with_lower_case_boolean).collect();
     let text = text.join("\n");

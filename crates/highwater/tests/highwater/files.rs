@@ -64,15 +64,17 @@ fn number(line: &str) -> usize {
     number.unwrap_or_else(|| panic!("{line:?} is no line that was written")).parse().unwrap()
 }
 
-/// Appends the lines with these numbers.
+/// Appends one numbered line to the file for each number in `numbers`.
 fn append(path: &Path, numbers: std::ops::Range<usize>) {
     let mut file = OpenOptions::new().create(true).append(true).open(path).unwrap();
     let text: String = numbers.map(line).collect();
     file.write_all(text.as_bytes()).unwrap();
 }
 
-/// Asserts that `lines` contains every line number below `end`. The sequence may restart from an
-/// earlier number, but must have at most `lives` consecutive runs.
+/// Asserts at-least-once delivery: `lines` must contain every line number below `end`.
+///
+/// After a restart, the numbers may jump back and repeat. `lives` is the maximum number of
+/// consecutive sequences, one for each run of the server.
 fn judge(lines: &[usize], end: usize, lives: usize) {
     let mut seen = 0;
     for line in lines {

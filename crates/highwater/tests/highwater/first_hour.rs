@@ -1,5 +1,5 @@
-//! First-use problems: files in the encodings that editors save, and commands that must reach the
-//! server given by `--url`.
+//! Tests of problems that new users meet: configuration files in other text encodings, and commands
+//! that must use the server given by `--url`.
 
 use std::process::Stdio;
 

@@ -273,7 +273,8 @@ fn disguised(path: &str) -> Vec<String> {
     ]
 }
 
-/// Returns the server's visible state, without the numbers that change on their own.
+/// Returns the server's state as the API reports it to an administrator, without values that change
+/// over time by themselves.
 async fn shown(guarded: &Guarded, admin: &str) -> Value {
     let mut shown = json!({});
     for path in [

@@ -1,4 +1,4 @@
-//! The real binary, run as users run it.
+//! Integration tests that run the `highwater` binary as a separate process.
 
 #![allow(
     unreachable_pub,

@@ -1,4 +1,5 @@
-//! Unusual names work in commands, metrics and remedies, or are rejected when they are created.
+//! Tests that an unusual resource name is either rejected at creation, or works in commands,
+//! metrics and suggested remedies.
 
 use std::process::{Command, Output};
 

@@ -106,9 +106,10 @@ const STOPPED_CONNECTOR: &str = r#"{"name": "shop", "initial_state": "STOPPED", 
     "connector.class": "postgres", "database.hostname": "h", "database.user": "u",
     "database.dbname": "d", "topic.prefix": "shop", "database.password": "s3cret-word"}}"#;
 
-/// Starts a server with a connector whose database accepts connections but never responds. Also
-/// returns the database's listener and the path of the server's error log. `bound` is the shutdown
-/// timeout in milliseconds.
+/// Starts a server with a connector whose database accepts connections but never responds. `bound`
+/// is the server's shutdown timeout in milliseconds.
+///
+/// Returns the server, the fake database's listener, and the path of the server's error log.
 fn with_a_source_that_hangs(folder: &Path, bound: u32) -> (Server, TcpListener, PathBuf) {
     let (config, errors) = (folder.join("highwater.toml"), folder.join("errors"));
     std::fs::write(&config, format!("shutdown_timeout_ms = {bound}")).unwrap();

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::process::cluster::{Group, highwater};
 
-/// The session timeout, at the broker's minimum.
+/// The worker group's session timeout, set to the lowest value that the Kafka broker allows.
 const SESSION: Duration = Duration::from_secs(6);
 
 /// Number of connectors, each with one file and one topic.
@@ -158,7 +158,8 @@ impl Bench {
         }
     }
 
-    /// Returns a connector's stored positions as line counts, in log order.
+    /// Returns every offset that a file source connector has stored, oldest first. Each offset is
+    /// converted from a byte position to a line count.
     fn stored(&self, connector: usize) -> Vec<usize> {
         let name = format!("c{connector}");
         let own = |record: &&ReadRecord| {

@@ -1,11 +1,11 @@
-//! Turns the packets of a dump into events with verified checksums, and inflates compressed
-//! transactions one event at a time.
+//! Decodes replication packets into binlog events and verifies their checksums. Compressed
+//! transactions are decompressed one event at a time.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use highwater_database::mysql::reader::{Malformed, Parsed, Reader};
 use zstd::stream::raw::{Decoder, Operation as _};
 
-/// Event types.
+/// The type codes of binlog events.
 pub(crate) mod kind {
     pub(crate) const QUERY: u8 = 2;
     pub(crate) const ROTATE: u8 = 4;
@@ -84,11 +84,10 @@ struct Payload {
     input: Bytes,
     /// The number of compressed bytes that have not arrived yet.
     missing: usize,
-    /// The number of uncompressed bytes that are still to be inflated.
     expected: u64,
     plain: BytesMut,
-    /// Whether the decoder may hold more output. The decoder fails if it is called repeatedly with
-    /// nothing to do.
+    /// Whether the decompressor may still have buffered output. This is tracked because the
+    /// decompressor fails if it is called repeatedly with nothing to do.
     has_output: bool,
 }
 
@@ -163,14 +162,14 @@ impl Payload {
     }
 }
 
-/// An event that is being received in several packets, or the last such event.
+/// The state for reassembling a binlog event that may span several network packets.
 struct Arriving {
     event: Event,
     /// The number of body bytes that have not arrived yet.
     missing: usize,
     hasher: crc32fast::Hasher,
-    /// The bytes received so far: the body, unless it is being decompressed, followed by the
-    /// checksum.
+    /// The bytes of the event received so far: its body and then its checksum. A body that is being
+    /// decompressed is not stored here.
     kept: BytesMut,
 }
 
@@ -195,7 +194,8 @@ impl EventReader {
         self.arriving.is_some()
     }
 
-    /// Adds a packet, without the status byte that precedes an event. `is_last` is true if it ends the event.
+    /// Adds a network packet to the reader. The caller must strip the status byte that precedes an
+    /// event. `is_last` is true for the final packet of an event.
     pub(crate) fn push(&mut self, mut packet: Bytes, is_last: bool) -> Parsed<()> {
         let is_first = self.arriving.is_none();
         let mut arriving = match self.arriving.take() {

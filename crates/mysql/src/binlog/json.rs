@@ -1,4 +1,5 @@
-//! Writes MySQL's binary JSON as the text that `SELECT` gives, and applies partial updates.
+//! Converts MySQL's binary JSON format to the text that `SELECT` returns, and applies partial JSON
+//! updates.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -15,12 +16,14 @@ const NO_PLACE: Malformed = Malformed("a partial JSON update does not fit the ol
 /// Maximum nesting depth of a JSON document. The server's own limit is 100.
 const MAX_DEPTH: usize = 110;
 
-/// A JSON value. Only the containers on the path of an edit are parsed into their members.
+/// A value in a binary JSON document. An object or array is parsed into its members only if a
+/// partial update changes something inside it.
 #[derive(Clone, Debug)]
 enum Node<'a> {
-    /// The type and the bytes of a value.
+    /// An unparsed JSON value: its type code and its binary encoding.
     Stored(u8, &'a [u8]),
-    /// A parsed object (true) or array (false), and its members. The keys of an array are empty.
+    /// A parsed JSON object or array, with its members as key-value pairs. The flag is true for an
+    /// object. Array members have empty keys.
     Opened(bool, Vec<(Cow<'a, [u8]>, Self)>),
 }
 
@@ -185,7 +188,8 @@ pub(crate) fn write(document: &[u8], out: &mut String) -> Parsed<()> {
     write_node(&Node::of(document), document.len(), out)
 }
 
-/// Returns the text of a document after the edits of a partial update.
+/// Applies the `edits` of a partial JSON update to a binary JSON document, and returns the result
+/// as text.
 pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
     const REMOVE: u8 = 2;
     let (mut root, mut reader, mut text) = (Node::of(document), Reader(edits), String::new());
@@ -199,7 +203,8 @@ pub(crate) fn edited(document: &[u8], edits: &[u8]) -> Parsed<String> {
     write_node(&root, document.len() + edits.len(), &mut text).map(|()| text)
 }
 
-/// Inserts, replaces or, without a new value, removes the value at a path such as `.a[1]."b c"`.
+/// Inserts or replaces the JSON value at a path such as `.a[1]."b c"`. If no new value is given,
+/// removes the value at that path.
 fn edit<'a>(
     node: &mut Node<'a>,
     path: &str,

@@ -36,7 +36,7 @@ impl Action {
 /// One column of a row image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Field<'a> {
-    /// `binlog_row_image` left the column out.
+    /// The row image omits this column because of the server's `binlog_row_image` setting.
     Absent,
     Null,
     /// The value as the binary log stores it.
@@ -58,19 +58,19 @@ impl Field<'_> {
     }
 }
 
-/// A row event.
 pub(crate) struct Rows<'a> {
     pub(crate) action: Action,
     /// Whether the session had `foreign_key_checks=1`, so that foreign key actions ran.
     pub(crate) checks_foreign_keys: bool,
     is_partial: bool,
     width: usize,
-    /// The bitmaps of the columns that are present in the first and in the second image.
+    /// Two bitmaps, one for each image of a row, that show which columns the image includes.
     present: [&'a [u8]; 2],
     images: Cow<'a, [u8]>,
 }
 
-/// Returns the id that a row event shares with its table map.
+/// Returns the numeric table id in a row event. The id links the event to the table map event that
+/// describes its columns.
 pub(crate) fn table_id(event: &Event) -> Parsed<u64> {
     Reader(&event.body).le(6)
 }

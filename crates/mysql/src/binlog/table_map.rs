@@ -29,8 +29,10 @@ pub(crate) enum Storage {
     Timestamp {
         digits: u8,
     },
-    /// `TIME` in the storage format used before MySQL 5.6.4 and MariaDB 10.1.2. The table map does
-    /// not have the number of fractional digits, which [`Self::with_digits`] adds.
+    /// `TIME` in the storage format used before MySQL 5.6.4 and MariaDB 10.1.2.
+    ///
+    /// Table map events omit the number of fractional digits for this format, so it must be set
+    /// with [`Self::with_digits`].
     OldTime {
         digits: u8,
     },
@@ -40,7 +42,8 @@ pub(crate) enum Storage {
     OldTimestamp {
         digits: u8,
     },
-    /// `CHAR` and `BINARY` of this size, without their padding.
+    /// A `CHAR` or `BINARY` column, with its size in bytes. Values are logged without trailing
+    /// padding.
     Fixed(u16),
     /// A `VARCHAR`, `VARBINARY`, `TEXT` or `BLOB` value, preceded by a length field of `prefix`
     /// bytes.
@@ -106,7 +109,8 @@ impl Storage {
         })
     }
 
-    /// Returns true for an old temporal format, whose size only the table's definition determines.
+    /// Returns true for a date or time column in the old storage format. Table map events do not
+    /// give the size of such values, so it must come from the table definition.
     pub(crate) const fn is_old_temporal(self) -> bool {
         matches!(self, Self::OldTime { .. } | Self::OldDateTime { .. } | Self::OldTimestamp { .. })
     }
@@ -158,7 +162,8 @@ pub(crate) struct TableMap {
     pub(crate) key: Vec<usize>,
 }
 
-/// The start of a table map, which is enough to decide whether its table is captured.
+/// The first fields of a table map event. They identify the table, so the connector can skip an
+/// uncaptured table without parsing its columns.
 pub(crate) struct MapHead<'a> {
     pub(crate) id: u64,
     /// The database and table names in their encoded form.
@@ -213,7 +218,8 @@ impl TableMap {
         self.columns.iter().all(|column| column.name.is_some())
     }
 
-    /// Returns true if the map alone determines the names and the values of its rows.
+    /// Returns true if this table map event has enough metadata to name and decode all columns
+    /// without a table definition.
     pub(crate) fn is_complete(&self) -> bool {
         self.has_names() && !self.columns.iter().any(|column| column.storage.is_old_temporal())
     }

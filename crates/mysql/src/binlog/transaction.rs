@@ -1,7 +1,7 @@
-//! Groups events into transactions, and follows the position in the files.
+//! Groups binlog events into transactions, and tracks the current binlog position.
 //!
-//! Nothing is released before its transaction's last event, because the log can hold rows that a
-//! later `ROLLBACK` or `XA ROLLBACK` undoes. A transaction that is too large to keep is read twice.
+//! A transaction is returned only after its last event, because a later `ROLLBACK` or `XA ROLLBACK`
+//! can undo rows that are already logged. A transaction that is too large to buffer is read twice.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -24,11 +24,11 @@ const MAX_KEPT: usize = 4 << 20;
 const STANDALONE: u8 = 1;
 const HAS_COMMIT_ID: u8 = 2;
 const IS_XA: u8 = 0xC0;
-/// The MariaDB GTID event flags for the first phase of a two-phase `ALTER` and for its rollback.
-/// Both repeat the statement's text.
+/// The flags of a MariaDB GTID event that mark the start or the rollback of a two-phase `ALTER
+/// TABLE`. Such events include the statement's text, but do not commit the change.
 const UNCOMMITTED_ALTER: u8 = 2 | 8;
 
-/// The events of a transaction that concern tables. They are numbered from 0.
+/// The binlog events of one transaction that can affect tables. The events are numbered from 0.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Body {
     pub(crate) start: Location,
@@ -36,15 +36,16 @@ pub(crate) struct Body {
     /// `None` if the events must be read from the binary log again.
     pub(crate) events: Option<Vec<(u64, Event)>>,
     pub(crate) bytes: usize,
-    /// The count of the transaction's numbered events, including those that are not buffered.
+    /// The number of events in the transaction that can affect tables, including events that are
+    /// not buffered.
     pub(crate) count: u64,
     /// The numbers of the events that were rolled back, in ascending order.
     pub(crate) undone: Vec<Range<u64>>,
 }
 
 impl Body {
-    /// Returns true if the event gets a sequence number within its transaction. Events that cannot
-    /// affect a table get no number, nor do events that delimit transactions or files.
+    /// Returns true if `event` is numbered as part of its transaction. Events that cannot affect a
+    /// table are not numbered, nor are transaction and file boundaries.
     pub(crate) fn counts(event: &Event) -> bool {
         use kind::*;
         let frames = [
@@ -115,7 +116,8 @@ pub(crate) struct Transaction {
 #[derive(Default)]
 struct Open {
     transaction: Transaction,
-    /// Whether the transaction lasts until a commit, rather than for one statement.
+    /// Whether the transaction continues until a commit event. If false, it ends after a single
+    /// statement.
     is_explicit: bool,
     /// Whether the transaction's statement changed nothing.
     is_void: bool,
@@ -130,8 +132,8 @@ struct Open {
 pub(crate) enum Step {
     /// The event is part of an unfinished transaction.
     Inside,
-    /// The event is between transactions. At the start of a binlog file, the field may hold the
-    /// GTIDs of all earlier files.
+    /// The event is outside any transaction. If the event lists the GTIDs of all earlier binlog
+    /// files, the field holds that set.
     Between(Option<Gtids>),
     Ended(Box<Transaction>),
 }
@@ -141,7 +143,7 @@ pub(crate) type Wanted = Arc<dyn Fn(&TableName) -> bool + Send + Sync>;
 
 /// Groups the events of one binary log stream into transactions.
 pub(crate) struct Assembler {
-    /// The location after the last event.
+    /// The binlog position just after the last event processed.
     pub(crate) at: Location,
     /// The time at which the current file was created.
     pub(crate) file_created: Option<u32>,
@@ -297,8 +299,8 @@ fn read_gtid(event: &Event, open: &mut Open) -> Parsed<()> {
     Ok(())
 }
 
-/// Parses the body of a tagged GTID event into `transaction`. The body has a header of three
-/// variable-length integers, followed by numbered fields.
+/// Parses a MySQL GTID event that has a tag, and stores its fields in `transaction`. The event body
+/// is a header of three variable-length integers, followed by numbered fields.
 fn read_tagged(mut reader: Reader<'_>, transaction: &mut Transaction) -> Parsed<()> {
     fn number(reader: &mut Reader<'_>) -> Parsed<u64> {
         // The number of low one bits is the number of further bytes.
@@ -338,8 +340,8 @@ fn gtid_list(mut reader: Reader<'_>) -> Parsed<Gtids> {
     Ok(gtids)
 }
 
-/// Decodes an XA prepare event, formatting the XID as `XA COMMIT` does. A one-phase commit gives
-/// [`Ending::Commit`], because no second step follows.
+/// Parses an XA prepare event. The XID is formatted as it appears in `XA COMMIT`, so that the two
+/// can be matched. Returns [`Ending::Commit`] for a one-phase commit.
 fn prepared(mut reader: Reader<'_>) -> Parsed<Ending> {
     let (is_one_phase, format) = (reader.byte()? != 0, reader.le(4)?);
     let sizes = [reader.le(4)?, reader.le(4)?];

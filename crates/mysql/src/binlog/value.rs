@@ -1,4 +1,5 @@
-//! Writes stored numbers, dates and binary values as the text that `SELECT` gives.
+//! Converts numbers, dates and binary values from their binlog encoding to the text that `SELECT`
+//! returns.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,7 +11,8 @@ use super::table_map::Storage;
 
 const INVALID: Malformed = Malformed("it is not a valid value of its type");
 
-/// Appends a number with at least `width` digits, at most 20.
+/// Appends `number` in decimal, padded with leading zeros to `width` digits. `width` must not
+/// exceed 20.
 #[inline]
 fn digits(out: &mut String, number: u64, width: usize) {
     let mut buffer = itoa::Buffer::new();
@@ -169,7 +171,8 @@ pub(crate) fn temporal(storage: Storage, bytes: &[u8], out: &mut String) -> Pars
 /// Appends a value with fractional seconds in the format of MariaDB 5.3 to 10.1.1. Such a value is
 /// a big-endian count of its smallest unit.
 fn old_fractional(storage: Storage, mut reader: Reader<'_>, out: &mut String) -> Parsed<()> {
-    /// The seconds of 839 hours, which are added to a `TIME` so that it is not negative.
+    /// 839 hours, in seconds. The old storage format adds this offset to a `TIME` value so that the
+    /// stored number is never negative.
     const TIME_OFFSET: u64 = 3_020_400;
     let per_second = |digits: u8| 10_u64.pow(digits.into());
     let micros = |units: u64, digits: u8| units % per_second(digits) * per_second(6 - digits);
@@ -231,7 +234,7 @@ pub(crate) fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
     std::array::from_fn(|index| bytes.get(index).copied().unwrap_or_default())
 }
 
-/// Returns the value of a column that MariaDB compresses.
+/// Decompresses the value of a MariaDB `COMPRESSED` column.
 pub(crate) fn uncompressed(bytes: &[u8]) -> Parsed<Cow<'_, [u8]>> {
     match bytes {
         [] => Ok(bytes.into()),

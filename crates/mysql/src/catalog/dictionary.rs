@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::name::TableName;
 use crate::schema::{Column, Definition, Kind, ROW_HASH};
 
-/// The result of a dictionary lookup.
+/// The result of looking up a table's definition in `information_schema`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly every lookup finds a table")]
 pub(crate) enum DictionaryLookup {
@@ -25,7 +25,8 @@ pub(crate) enum DictionaryLookup {
     Denied,
 }
 
-/// Lists the tables and sequences that the user can see, each with whether it is a table.
+/// Lists the tables and MariaDB sequences that the database user can see. The flag is true for a
+/// table and false for a sequence.
 pub(crate) async fn tables(
     session: &mut Connection,
     folds_case: bool,
@@ -62,8 +63,10 @@ pub(crate) async fn definition(
     listed_definition(session, name).await
 }
 
-/// Reads a definition without waiting for locks on the table. The result may lag behind the binary
-/// log, and lacks the columns that the user may not read.
+/// Reads a table's definition from `information_schema` without waiting for table locks.
+///
+/// The result may not reflect the latest DDL in the binary log. It omits columns that the user may
+/// not read.
 pub(crate) async fn listed_definition(
     session: &mut Connection,
     name: &TableName,
@@ -176,7 +179,8 @@ pub(super) async fn database_charset(session: &mut Connection, database: &str) -
     Ok(charset_name(session.row(&sql).await?.text(0)).to_owned())
 }
 
-/// Lists the tables that MariaDB versions by transaction id.
+/// Lists MariaDB's system-versioned tables whose row history uses transaction ids instead of
+/// timestamps.
 pub(crate) async fn transaction_versioned_tables(
     session: &mut Connection,
     folds_case: bool,
@@ -196,8 +200,8 @@ fn charset_name(name: &str) -> &str {
     if name == "utf8" { "utf8mb3" } else { name }
 }
 
-/// Loads the collations if `charsets` has none, and the conversion tables of the named character
-/// sets.
+/// Loads the conversion tables for the character sets in `names` into `charsets`. The first call
+/// also loads the server's list of collations.
 pub(crate) async fn load_charsets(
     session: &mut Connection,
     charsets: &mut Charsets,

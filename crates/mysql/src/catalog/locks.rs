@@ -1,5 +1,5 @@
-//! Limits how long a query waits for another session's table lock. While the task waits, it delivers
-//! the changes of no table.
+//! Limits how long a query waits for another session's table lock, because such a wait delays
+//! change delivery for all tables.
 
 use highwater_database::mysql::{ClientError, Connection, Flavor};
 
@@ -21,8 +21,8 @@ pub(crate) fn with_brief_wait(flavor: Flavor, select: &str) -> String {
     }
 }
 
-/// Opens a table without reading a row, and fails at once if it is locked. MySQL can also report a
-/// lock if it is merely slow.
+/// Tests whether a table is locked by running a `SELECT` that returns no rows. Fails at once if it
+/// is. On MySQL the test uses a 50 ms timeout, so a slow server can also appear locked.
 pub(crate) async fn probe(session: &mut Connection, name: &TableName) -> Result<(), ClientError> {
     let select = match session.flavor {
         Flavor::MariaDb => "SET STATEMENT lock_wait_timeout = 0 FOR SELECT",

@@ -20,8 +20,8 @@ use crate::name::TableName;
 use crate::offset::{Location, Start};
 use crate::schema::rename_columns;
 
-/// The duration of a binary log scan after which the server may be about to close the idle query
-/// connection.
+/// The query connection is reopened after a binary log scan that takes longer than this, because
+/// the server may close a connection that was idle for so long.
 const LONG_SCAN: Duration = Duration::from_secs(30);
 
 /// The name that a table has at the end of the binary log, and the alterations made to the table
@@ -42,7 +42,8 @@ pub(crate) struct Outlook {
     pub(crate) later: Vec<Alteration>,
 }
 
-/// The effect of a statement that the stream has yet to reach.
+/// The effect on a table of a DDL statement that is in the binary log, but that the connector has
+/// not processed yet.
 struct Pending {
     /// The end of the statement's transaction.
     end: Location,
@@ -51,8 +52,8 @@ struct Pending {
     effect: Effect,
 }
 
-/// The statements between the stream's position and the end of the log, and the character sets
-/// needed to decode them.
+/// Reads ahead in the binary log, and caches the DDL statements between the connector's current
+/// position and the end of the log.
 #[derive(Default)]
 pub(crate) struct Lookahead {
     pub(crate) charsets: Charsets,
@@ -63,7 +64,8 @@ pub(crate) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Returns the text and the effects of a query event, or `None` for another event.
+    /// Decodes the SQL statement in a query event, and returns its text and its effects on tables.
+    /// Returns `None` for other event types.
     pub(crate) async fn statement(
         &mut self,
         endpoint: &Endpoint,
@@ -93,9 +95,11 @@ impl Lookahead {
         Ok(Some((text, effects)))
     }
 
-    /// Looks up the table that had this name at `start`, following later renames and collecting
-    /// later alterations. Returns `None` if the table has since been dropped, or renamed to a name
-    /// that the user may not read.
+    /// Returns the current definition of the table that was called `name` at binlog position
+    /// `start`, and the alterations logged since.
+    ///
+    /// Returns `None` if the table has since been dropped, or renamed to a name that the user may
+    /// not read.
     pub(crate) async fn outlook(
         &mut self,
         endpoint: &Endpoint,
@@ -138,8 +142,8 @@ impl Lookahead {
         Ok(None)
     }
 
-    /// Returns the default character set that a database had at `from`, or an empty string if the
-    /// database has since been altered or dropped.
+    /// Returns the default character set that a database had at binlog position `from`. Returns an
+    /// empty string if the database has since been altered or dropped.
     pub(crate) async fn database_charset(
         &mut self,
         endpoint: &Endpoint,
@@ -153,7 +157,8 @@ impl Lookahead {
         Ok(if effects.any(|pending| pending.end > *from) { String::new() } else { charset })
     }
 
-    /// Gives the parent tables and columns of `keys` the names that they had at `from`.
+    /// Undoes later renames in `keys`, so that each foreign key names its parent table and columns
+    /// as they were at binlog position `from`.
     fn rewind_parents(&self, keys: &mut [ForeignKey], from: &Location) {
         if keys.is_empty() {
             return;
@@ -178,7 +183,8 @@ impl Lookahead {
         }
     }
 
-    /// Returns true if a statement that was scanned may have created the table.
+    /// Returns true if the scanned part of the binary log has a `CREATE TABLE` statement for
+    /// `name`.
     pub(crate) fn may_be_created(&self, name: &TableName) -> bool {
         let mut effects = self.effects.get(name).into_iter().flatten();
         effects.any(|pending| matches!(pending.effect, Effect::Create { .. }))

@@ -1,4 +1,5 @@
-//! Asks the server about its binary log and its tables. Uses `client`, `binlog`, `schema` and `offset`.
+//! Queries the server for its table definitions and the state of its binary log. Depends on the
+//! `client`, `binlog`, `schema` and `offset` modules.
 
 mod dictionary;
 mod locks;

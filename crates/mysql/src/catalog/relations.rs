@@ -1,5 +1,5 @@
-//! Reads the links through which a write to one table changes another without row events: foreign
-//! keys with an action, and the members of `MERGE` tables.
+//! Looks up cascading foreign keys and the members of `MERGE` tables. With either feature, a write
+//! to one table can change another table without logging row events for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use crate::binlog::statement::{Alteration, ForeignKey, created_table};
 use crate::error::Result;
 use crate::name::TableName;
 
-/// Returns true if the server logs the rows that foreign keys change, as MySQL 9.6 does by default.
+/// Returns true if the server logs row events for cascading foreign key actions, as MySQL 9.6 does
+/// by default.
 pub(crate) async fn logs_cascades(session: &mut Connection) -> Result<bool> {
     let rows = session.optional("SELECT @@innodb_native_foreign_keys").await?;
     Ok(rows.iter().flatten().any(|row| row.text(0) == "0"))
@@ -29,8 +30,8 @@ pub(crate) async fn child_tables(
     Ok(session.query(sql).await?.iter().map(name).collect())
 }
 
-/// Reads a table's foreign keys whose actions the server does not log. Returns `None` if the table
-/// is locked, or the user may not see them.
+/// Reads the foreign keys of a table that have a `CASCADE` or `SET NULL` action. Returns `None` if
+/// the table is locked, or the user may not see its keys.
 pub(crate) async fn foreign_keys(
     session: &mut Connection,
     name: &TableName,

@@ -98,7 +98,8 @@ async fn mode_history(session: &mut Connection) -> Result<ModeHistory> {
     })
 }
 
-/// Returns MariaDB's position after the last commit that a query, or the open snapshot, sees.
+/// Returns the binlog position up to which commits are visible to this MariaDB session. Inside a
+/// consistent snapshot, this is the snapshot's position.
 pub(crate) async fn snapshot_location(session: &mut Connection) -> Result<Location> {
     let rows = session.query("SHOW STATUS LIKE 'Binlog\\_snapshot\\_%'").await?;
     let named = |ending: &str| {

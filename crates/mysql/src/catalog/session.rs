@@ -1,4 +1,4 @@
-//! The query connection of a running task, and its lookups.
+//! Manages the connection on which a running task looks up table definitions and server state.
 
 use std::time::{Duration, Instant};
 
@@ -28,10 +28,11 @@ struct Session {
     last_use: Instant,
 }
 
-/// Answers questions about one server's tables and binary log.
+/// Looks up table definitions and binary log state on one server, over a connection that is opened
+/// on demand.
 pub(crate) struct Catalog {
     pub(crate) endpoint: Endpoint,
-    /// Whether the server logs the rows that foreign keys change.
+    /// Whether the server logs row events for cascading foreign key actions.
     pub(crate) logs_cascades: bool,
     session: Option<Session>,
     lookahead: Lookahead,
@@ -70,9 +71,11 @@ impl Catalog {
         listed_definition(self.session().await?, name).await
     }
 
-    /// Looks up the table that had this name at `start`, following later renames and collecting
-    /// later alterations. Returns `None` if the table has since been dropped, or renamed to a name
-    /// that the user may not read.
+    /// Returns the current definition of the table that was called `name` at binlog position
+    /// `start`, and the alterations logged since.
+    ///
+    /// Returns `None` if the table has since been dropped, or renamed to a name that the user may
+    /// not read.
     pub(crate) async fn outlook(
         &mut self,
         name: &TableName,
@@ -82,8 +85,8 @@ impl Catalog {
         self.lookahead.outlook(&self.endpoint, session, name, start).await
     }
 
-    /// Returns the default character set that a database had at `from`, or an empty string if it is
-    /// unknown.
+    /// Returns the default character set that a database had at binlog position `from`, or an empty
+    /// string if it is unknown.
     pub(crate) async fn database_charset(
         &mut self,
         database: &str,
@@ -93,12 +96,14 @@ impl Catalog {
         self.lookahead.database_charset(&self.endpoint, session, database, from).await
     }
 
-    /// Returns true if a statement that [`Self::outlook`] has read may have created the table.
+    /// Returns true if [`Self::outlook`] found a `CREATE TABLE` statement for `name` while reading
+    /// ahead in the binary log.
     pub(crate) fn may_be_created(&self, name: &TableName) -> bool {
         self.lookahead.may_be_created(name)
     }
 
-    /// Returns the text and the effects of a query event, or `None` for another event.
+    /// Decodes the SQL statement in a query event, and returns its text and its effects on tables.
+    /// Returns `None` for other event types.
     pub(crate) async fn statement(
         &mut self,
         event: &Event,

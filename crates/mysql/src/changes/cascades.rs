@@ -10,7 +10,8 @@ use crate::schema::Layout;
 use crate::source::Context;
 use crate::tracking::{Job, Reach};
 
-/// Returns true if a change of a row in the key's parent table runs an action of the key.
+/// Returns true if `change`, a change to a parent row, may trigger the `ON DELETE` or `ON UPDATE`
+/// action of the foreign key `key`.
 fn acts(key: &Cascade, layout: &Layout, change: Images<'_>) -> bool {
     match change {
         [Some(_), None] => key.on_delete != KeyAction::None,
@@ -26,7 +27,8 @@ fn acts(key: &Cascade, layout: &Layout, change: Images<'_>) -> bool {
     }
 }
 
-/// Returns true if an update through `key` can move a child row past the snapshot that is reading it.
+/// Returns true if `ON UPDATE CASCADE` on `key` can change the primary key of a `child` row while
+/// that table's snapshot is running. The snapshot could then miss the row.
 fn moves_unread_rows(cx: &Context, child: &TableName, key: &Cascade) -> bool {
     let table = cx.state.tables().get(child).and_then(|known| known.definition());
     key.on_update == KeyAction::Cascade
@@ -35,7 +37,8 @@ fn moves_unread_rows(cx: &Context, child: &TableName, key: &Cascade) -> bool {
             .is_some_and(|table| key.columns.iter().any(|column| table.key.contains(&column.name)))
 }
 
-/// Makes sure that a snapshot of `name` begins after this point. A running snapshot is completed first.
+/// Queues a new snapshot of the table `name`, unless an equivalent one is queued and has not
+/// started. A running snapshot is completed first.
 fn read_again(cx: &mut Context, name: &TableName) {
     let reason = "a foreign key changed its rows during a snapshot";
     let condition = cx.settings.snapshot_condition(name);
@@ -48,10 +51,12 @@ fn read_again(cx: &mut Context, name: &TableName) {
 }
 
 impl Delivery<'_> {
-    /// Handles a change of a parent row while snapshots are unfinished. A child table is read again
-    /// if consumers lack the records from which they would repeat the action.
+    /// Queues a new snapshot of each child table for which consumers cannot reproduce the foreign
+    /// key actions that `change` triggers.
     ///
-    /// `is_delivered` is false if the change is left to the parent's first snapshot.
+    /// Consumers need the parent rows to reproduce an action, and may lack them while snapshots are
+    /// unfinished. `is_delivered` is false if `change` is skipped because the parent's first
+    /// snapshot has yet to read the row.
     pub(super) fn cascade_during_snapshots(
         &mut self,
         cascades: &[Cascade],

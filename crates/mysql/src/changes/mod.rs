@@ -1,8 +1,9 @@
-//! Reads the binary log, and turns its committed transactions into records. Uses `client`, `binlog`,
-//! `tracking` and `output`.
+//! Reads the binary log, and turns its committed transactions into records. Uses `client`,
+//! `binlog`, `tracking` and `output`.
 //!
-//! A restart must number each transaction's events as before. So whatever changes the state of the
-//! tables, and cannot be derived from the log again, is stored before any further record is written.
+//! After a restart, the events of a transaction must get the same numbers as before. A change to
+//! the table state that cannot be derived again from the log is therefore stored before any further
+//! record is written.
 
 mod cascades;
 mod progress;
@@ -22,7 +23,7 @@ pub(crate) use progress::Progress;
 use transaction::Delivery;
 pub(crate) use window::{OwnedRow, Window, key_of, sort_key};
 
-/// The stream of transactions from one server.
+/// Reads committed transactions from one server's binary log and delivers their changes.
 pub(crate) struct LogReader {
     dump: Dump,
     prepared: xa::Prepared,
@@ -38,7 +39,8 @@ impl LogReader {
         Self { dump, prepared: xa::Prepared::default(), progress, window: None, is_busy: false }
     }
 
-    /// Handles one transaction or one event between transactions. Returns false if none has arrived.
+    /// Processes the next received transaction, or the next binlog event outside a transaction.
+    /// Returns false if neither has arrived yet.
     pub(crate) async fn step(&mut self, cx: &mut Context, tracker: &mut Tracker) -> Result<bool> {
         match self.dump.buffered_step()? {
             Some(Step::Ended(transaction)) => self.transaction(cx, tracker, *transaction).await?,
@@ -53,7 +55,7 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Waits up to `limit` for more of the log.
+    /// Waits up to `limit` for more binary log data from the server.
     pub(crate) async fn wait(&mut self, limit: Duration) -> Result<()> {
         self.dump.wait(limit).await
     }

@@ -11,13 +11,13 @@ pub(crate) struct Progress {
     pub(crate) at: Location,
     /// The GTID set of the start offset, plus the GTID of every transaction read since.
     pub(crate) seen: Gtids,
-    /// The location up to which the server may skip transactions by GTID. An earlier location
-    /// cannot be used as a restart position.
+    /// The binlog position up to which the server may omit transactions, after the connector has
+    /// resumed by GTID. File positions before it are not stored in the offset.
     skips_until: Option<Location>,
     /// Whether the server gave every transaction a GTID when the task started.
     has_gtids: bool,
-    /// The GTIDs that precede the current binlog file. Set only if the offset has no GTID set and
-    /// the server had GTIDs disabled when the task started.
+    /// The GTID set of all earlier binlog files, held until the next transaction commits. Used only
+    /// if GTIDs were disabled when the task started and the offset has no GTID set.
     before_file: Option<Gtids>,
 }
 

@@ -31,7 +31,8 @@ pub(super) struct Delivery<'a> {
     pub(super) tracker: &'a mut Tracker,
     pub(super) window: Option<&'a mut Window>,
     pub(super) open: &'a mut Open,
-    /// The captured tables, each with the number by which row events name it.
+    /// The captured tables in this transaction, each paired with the table id that its row events
+    /// use.
     pub(super) maps: Vec<(u64, Arc<Mapped>)>,
 }
 
@@ -228,7 +229,8 @@ impl Delivery<'_> {
     }
 }
 
-/// Returns true if the row's key is within `reach`, the range of keys whose changes are delivered.
+/// Returns true if changes to this row must be delivered. Returns false if the row's key is beyond
+/// `reach`, which means that the first snapshot will read the row later.
 fn is_reached(reach: &Reach, layout: &Layout, row: &[Field<'_>]) -> bool {
     match reach {
         Reach::Nothing => false,

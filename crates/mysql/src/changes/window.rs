@@ -18,8 +18,8 @@ const MAX_BYTES: usize = 24 << 20;
 /// A row whose fields own their data instead of borrowing it from a binlog event.
 pub(crate) type OwnedRow = Vec<Field<'static>>;
 
-/// The value of one key column. For the column types whose keys the connector compares, it sorts in
-/// the same order as on the server.
+/// The value of one key column, in a form that sorts as it does on the server. The order is
+/// reliable only for the column types that the connector compares itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum KeyPart<'a> {
     Number(i128),
@@ -44,12 +44,13 @@ pub(crate) fn key_of(layout: &Layout, row: &[Field<'_>]) -> Option<Vec<String>> 
     layout.definition.key_indexes().into_iter().map(text).collect()
 }
 
-/// The changes of one table while a chunk of it is read.
+/// A buffer for the row changes that are logged for a table while a snapshot query reads a chunk of
+/// that table.
 #[derive(Debug)]
 pub(crate) struct Window {
     pub(crate) table: TableName,
-    /// The number of transactions that were streamed while changes were collected, whichever tables
-    /// they changed.
+    /// The number of transactions, on any table, read from the binary log since this buffer was
+    /// created.
     pub(crate) transactions: u64,
     /// Whether the collected changes are unusable, so that the chunk must be read again.
     pub(crate) is_void: bool,

@@ -1,7 +1,8 @@
-//! Holds prepared XA transactions until their outcome is logged.
+//! Buffers prepared XA transactions until their commit or rollback is logged.
 //!
-//! Nothing is stored for them. After a restart or a failover, or if a transaction was prepared before
-//! the first start, its rows are looked up in the server's files when it commits.
+//! The buffer is not persisted. If a transaction commits that is not in the buffer, its rows are
+//! looked up in the server's binlog files. This happens after a restart or a failover, or if it was
+//! prepared before the connector first started.
 
 use std::collections::HashMap;
 

@@ -24,8 +24,8 @@ const WITH_ANNOTATIONS: u16 = 2;
 const THROUGH_GTID: u16 = 4;
 const MAX_EVENT: usize = (1 << 31) + (1 << 20);
 
-/// The SQL that prepares a dump connection. It announces support for checksums and MariaDB's own
-/// events, and requests two heartbeats a second.
+/// The SQL that sets up a replication connection. It announces support for checksums and
+/// MariaDB-specific events, and requests two heartbeats a second.
 const REPLICA: &str = "SET @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32', \
     @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, @mariadb_slave_capability = 4";
 
@@ -137,7 +137,8 @@ impl Dump {
         .map_err(Into::into)
     }
 
-    /// Returns the next event, or `None` at the end of a scan.
+    /// Waits for the next binlog event. Returns `None` at the end of the log if the stream was
+    /// opened with `Endpoint::scan`.
     pub(crate) async fn next_event(&mut self) -> Result<Option<Event>> {
         while !self.is_ended {
             match self.buffered_event()? {
@@ -167,7 +168,8 @@ impl Dump {
         Ok(None)
     }
 
-    /// Returns the next transaction, or `None` at the end of a scan.
+    /// Waits for the next complete transaction. Returns `None` at the end of the log if the stream
+    /// was opened with `Endpoint::scan`.
     pub(crate) async fn next_transaction(&mut self) -> Result<Option<Box<Transaction>>> {
         while let Some(event) = self.next_event().await? {
             if let Step::Ended(transaction) = self.assemble(event)? {

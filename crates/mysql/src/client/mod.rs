@@ -12,7 +12,7 @@ use crate::offset::Start;
 use crate::settings::Settings;
 pub(crate) use dump::Dump;
 
-/// One server, to which any number of connections can be opened.
+/// The settings and properties needed to open connections to one MySQL or MariaDB server.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
     pub(crate) settings: Arc<Settings>,
@@ -51,7 +51,8 @@ impl Endpoint {
         Arc::new(move |name| settings.filter.matches(&name.clone().folded(folds_case)))
     }
 
-    /// Opens a dump that waits for new transactions.
+    /// Opens a binary log stream at `start`. At the end of the log, the stream stays open and waits
+    /// for new transactions.
     pub(crate) async fn follow(&self, start: &Start) -> Result<Dump> {
         let id = self.settings.server_id.unwrap_or_else(|| rand::random_range(1 << 31..u32::MAX));
         Dump::open(self, start, id, self.captured()).await

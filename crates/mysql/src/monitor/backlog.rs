@@ -13,7 +13,7 @@ use crate::offset::Location;
 use crate::settings::Settings;
 use crate::source::Context;
 
-/// The name of the status fact that has the number of unread bytes.
+/// The name under which the task's status reports the number of unread binary log bytes.
 const BEHIND_BYTES: &str = "behind_bytes";
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -52,7 +52,8 @@ impl Backlog {
         Self { files, position, _work: work }
     }
 
-    /// Returns the status fact with the bytes from `at` to the end of the log as it was last measured.
+    /// Returns the status entry for replication lag: the number of bytes from `at` to the last
+    /// measured end of the binary log.
     pub(crate) fn fact(&self, at: &Location) -> Option<Fact> {
         self.position.send_replace(at.clone());
         bytes_after(&self.files.borrow(), at).map(|bytes| (BEHIND_BYTES, bytes.to_string()))

@@ -1,5 +1,5 @@
-//! Watches the server in the background, on connections of its own: the unread part of the log, the
-//! warnings of the preflight checks, and the heartbeat query. Uses `preflight` and `catalog`.
+//! Runs a task's background work, on separate connections: measuring binary log lag, repeating the
+//! preflight checks, and running the heartbeat query. Uses `preflight` and `catalog`.
 
 mod backlog;
 
@@ -26,10 +26,11 @@ use backlog::Backlog;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
 
-/// The ratio of the pause after a preflight check to the check's duration. The pause limits the
-/// load on a server with many tables.
+/// After the preflight checks run in the background, the monitor pauses for this many times their
+/// duration. This limits the load on a server with many tables.
 ///
-/// Unless DDL is seen, a further pause follows that is longer by this factor again.
+/// A second pause follows, at least this many times as long as the first. DDL ends the second pause
+/// early.
 const PAUSE_FACTOR: u32 = 20;
 
 /// The minimum pause after the heartbeat query fails, so that a wrong password does not lock the
@@ -68,8 +69,11 @@ impl Monitor {
         warnings.replace("heartbeat", self.heartbeat_failure.borrow().clone());
     }
 
-    /// Warns of the tables that foreign keys change. `tracked` has those that the logged DDL
-    /// reveals, and the preflight check adds those whose keys were not logged.
+    /// Updates the warning that lists the tables which cascading foreign keys change without row
+    /// events.
+    ///
+    /// The list combines `tracked`, the tables known from logged DDL, with those that the preflight
+    /// checks found.
     pub(crate) fn warn_of_cascades(&self, warnings: &mut Warnings, tracked: &BTreeSet<TableName>) {
         let notice = cascade_notice(self.findings.borrow().cascading.union(tracked));
         warnings.replace("cascades", notice.map(|what| format!("{}: {what}", code::CASCADE)));

@@ -1,4 +1,5 @@
-//! Global transaction identifiers: MySQL's sets with tags, and MariaDB's positions by domain.
+//! Global transaction identifiers (GTIDs) and sets of them, in both the MySQL and the MariaDB
+//! format.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,7 +30,7 @@ impl fmt::Display for Gtid {
     }
 }
 
-/// The transactions of one UUID and tag.
+/// The transaction numbers in a MySQL GTID set that share one server UUID and tag.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Series {
     uuid: Uuid,
@@ -44,7 +45,8 @@ struct Interval {
     last: u64,
 }
 
-/// The last transaction of a MariaDB domain, or of one server within it.
+/// The latest GTID in one MariaDB replication domain, or the latest that one server wrote in that
+/// domain.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Reached {
     domain: u32,
@@ -121,7 +123,7 @@ impl Gtids {
         }
     }
 
-    /// Returns true if `other` has all these transactions.
+    /// Returns true if this GTID set is a subset of `other`.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
         let has = |series: &Arc<Series>| {
             let found = other.find(series.uuid, &series.tag);
@@ -139,8 +141,8 @@ impl Gtids {
         self.series.iter().all(has) && self.domains.iter().all(has_reached)
     }
 
-    /// Returns true if a server with the history `executed` has every one of these transactions.
-    /// For MariaDB the history must list each server of each domain.
+    /// Returns true if `executed`, a server's GTID history, includes every transaction in this set.
+    /// For MariaDB, `executed` must list the last GTID of each server in each domain.
     pub(crate) fn is_executed(&self, executed: &Self) -> bool {
         let has = |own: &Reached| {
             executed
@@ -151,7 +153,7 @@ impl Gtids {
         self.is_within(executed) && self.domains.iter().all(has)
     }
 
-    /// Returns true if both sets have transactions that the same server wrote.
+    /// Returns true if this GTID set and `other` have an originating server in common.
     pub(crate) fn shares_history(&self, other: &Self) -> bool {
         self.series.iter().any(|own| other.series.iter().any(|series| series.uuid == own.uuid))
             || self

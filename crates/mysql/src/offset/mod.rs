@@ -36,7 +36,8 @@ impl Location {
         Self { offset, ..self.clone() }
     }
 
-    /// Returns text that sorts in log order, for the `hw` header.
+    /// Formats this position as a string whose lexical order matches binlog order. Records carry
+    /// the string in their `hw` header.
     pub(crate) fn sortable(&self) -> String {
         format!("{:010}/{:011}", self.number, self.offset)
     }
@@ -71,7 +72,8 @@ impl fmt::Display for Location {
 /// The start position of a binary log dump.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Start {
-    /// Starts at this location. If a time is given, the file must have been created at that time.
+    /// Starts at a binlog file position. The second field, if set, is the creation time that the
+    /// file must have.
     File(Location, Option<u32>),
     /// Starts at the first transaction that is not in this GTID set.
     After(Gtids),

@@ -7,25 +7,27 @@ use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use super::{Gtids, Location, Offset, Start};
 use crate::error::{Result, code, start_over, while_stopped};
 
-/// The binary log of a server.
+/// The state of a server's binary log: its files, and the GTIDs that it has executed and purged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServerLog {
     pub(crate) server: String,
     /// The end of each file, oldest first.
     pub(crate) files: Vec<Location>,
-    /// The GTIDs of all transactions so far, as a start position. `None` if the server cannot send
-    /// by GTID.
+    /// The GTID set that marks the current end of the binary log. `None` if the server cannot
+    /// stream from a GTID position.
     pub(crate) gtids: Option<Gtids>,
     /// The server's GTID history. For MySQL this is the executed GTID set. MariaDB lists the last
     /// transaction of each server in each domain.
     pub(crate) history: Gtids,
-    /// The transactions that are no longer in the files. MariaDB does not report them.
+    /// The GTIDs of the transactions whose binlog files have been purged. Empty for MariaDB, which
+    /// does not report them.
     pub(crate) purged: Gtids,
     /// The history of MySQL's `gtid_mode`. `None` for MariaDB, where every transaction has a GTID.
     pub(crate) mode: Option<ModeHistory>,
 }
 
-/// The time since which MySQL's `gtid_mode` has had its value, in seconds since 1970.
+/// The time of the last change to MySQL's `gtid_mode`, as far as it is known. Times are in seconds
+/// since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ModeHistory {
     /// `gtid_mode` has not changed since the server started. The field is the server's start time.
@@ -117,7 +119,8 @@ impl ServerLog {
         }
     }
 
-    /// Returns the offset from which the stream continues, given the result of [`Self::start`].
+    /// Returns a copy of the `stored` offset that is updated for this server. `start` is the
+    /// position that [`Self::start`] chose for resuming.
     pub(crate) fn offset_at(&self, stored: &Offset, start: &Start) -> Offset {
         let (location, file_created) = match start {
             Start::File(location, created) => (Some(location.clone()), *created),
@@ -171,7 +174,8 @@ impl ServerLog {
         }
     }
 
-    /// Fails unless GTIDs can tell whether the purged files had transactions after the offset.
+    /// Checks that resuming is safe although the binlog file of `location` was purged. Fails if
+    /// GTIDs cannot show whether unread transactions were purged too.
     fn check_purge(&self, offset: &Offset, location: &Location) -> Result<()> {
         let why = match (self.usable_gtids(offset), self.anonymous_after(offset)) {
             (None, _) => "",
@@ -191,8 +195,10 @@ impl ServerLog {
         offset.gtids.as_ref().filter(|_| self.gtids.is_some())
     }
 
-    /// Returns true if the offset's file position belongs to this server. An imported offset names no
-    /// server, so its GTIDs are preferred unless they would miss transactions.
+    /// Returns true if the offset's file position can be used on this server.
+    ///
+    /// An imported offset does not name its server. If it has GTIDs, its file position is used only
+    /// when resuming by GTID would miss transactions.
     fn is_origin(&self, offset: &Offset) -> bool {
         match (&offset.server, self.usable_gtids(offset)) {
             (Some(server), _) => **server == self.server,
@@ -203,7 +209,7 @@ impl ServerLog {
         }
     }
 
-    /// Returns the first event of the oldest file.
+    /// Returns the position of the first event in the oldest binlog file.
     fn oldest(&self) -> Location {
         self.files.first().map(|end| end.at(Location::FIRST)).unwrap_or_default()
     }
@@ -280,7 +286,8 @@ mod tests {
     const A: &str = "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa";
     const B: &str = "bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb";
 
-    /// Starts a server "one" with files 3 and 4. `A` and `B` in the sets stand for UUIDs.
+    /// Describes how an offset resumes on a test server named "one" that has binlog files 3 and 4.
+    /// In the GTID sets, `A` and `B` stand for server UUIDs.
     fn start(server: &str, file: u32, pos: u64, [own, executed, gone]: [&str; 3]) -> &'static str {
         let set = |text: &str| text.replace('A', A).replace('B', B).parse::<Gtids>().ok();
         let log = ServerLog {

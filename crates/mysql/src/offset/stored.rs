@@ -11,7 +11,7 @@ use super::{Gtids, Location};
 
 const VERSION: i64 = 1;
 
-/// The fields of an offset.
+/// The field names of the stored offset.
 pub(crate) const FIELDS: [&str; 12] = [
     "v",
     "server",
@@ -27,12 +27,14 @@ pub(crate) const FIELDS: [&str; 12] = [
     "moved",
 ];
 
-/// The point between two transactions from which a restart continues.
+/// The binary log position from which the connector resumes after a restart. It always lies between
+/// two transactions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Offset {
     /// The server that `location` belongs to. An imported offset has none.
     pub(crate) server: Option<Arc<str>>,
-    /// The binlog location. `None` while the server still skips transactions by their GTIDs.
+    /// The binlog file position. `None` just after resuming by GTID, while the server may still
+    /// omit transactions that were already read.
     pub(crate) location: Option<Location>,
     /// The creation time of the binlog file. A file with the same name but another creation time
     /// shows that the binary log was reset.
@@ -47,7 +49,8 @@ pub struct Offset {
     pub(crate) state: Option<Mark>,
     /// Whether the connector has yet to list the captured tables and queue their first snapshots.
     pub(crate) is_first: bool,
-    /// Whether an operator set the position, so that the stored table definitions do not apply.
+    /// Whether an operator has moved this offset. If so, the stored table definitions may not match
+    /// the new position and must be read again.
     pub(crate) is_moved: bool,
 }
 
@@ -215,14 +218,16 @@ impl Position for Offset {
     }
 }
 
-/// The offset before a transaction, and the transaction's position as sortable text.
+/// The start of a transaction: the offset just before it, and its binlog position as a sortable
+/// string.
 #[derive(Debug)]
 pub(crate) struct TransactionStart {
     pub(crate) offset: Offset,
     pub(crate) position: String,
 }
 
-/// The position after some events of a transaction.
+/// A restart position inside a transaction: the transaction's start, and the number of its events
+/// already delivered.
 #[derive(Debug)]
 pub(crate) struct InsideTransaction {
     pub(crate) start: Arc<TransactionStart>,

@@ -1,4 +1,5 @@
-//! The binary log's fields in the envelope's `source`.
+//! The MySQL-specific fields in the `source` block of a change event, such as the binlog file and
+//! position.
 
 use std::fmt;
 
@@ -31,7 +32,8 @@ pub(crate) struct SourceBlock<'a> {
 }
 
 impl<'a> SourceBlock<'a> {
-    /// Returns the fields of a record that is written between two transactions.
+    /// Returns the `source` fields for a record that belongs to no transaction, such as a snapshot
+    /// row. Only the binlog file and position are set.
     pub(crate) fn at(location: &'a Location) -> Self {
         Self { file: &location.file, pos: location.offset, ..Self::default() }
     }

@@ -31,8 +31,8 @@ pub(crate) struct Table {
 impl Table {
     /// Returns a `Table` for records without row data, such as `ddl` and gap records.
     ///
-    /// The schema version is 0 if no table description exists under `name`. It is also 0 if the
-    /// newest description belongs to a table that was renamed.
+    /// Its schema version is 0 if no schema was published under `name`, or if the newest one
+    /// belongs to a table that has since been renamed.
     pub(crate) fn without_columns(cx: &mut Context, name: &TableName) -> Result<Self> {
         let (output, current) = (&mut cx.output, cx.state.tables().get(name));
         let id = current.and_then(|known| known.definition()).map(|table| &table.id);
@@ -68,8 +68,8 @@ pub(crate) fn topic(output: &mut Output, name: &TableName) -> Result<Arc<str>> {
     output.topic(name).map_err(|error| ConnectorError { remedy: remedy.to_owned(), ..error })
 }
 
-/// A table's columns and record key after applying the column rules: the settings that exclude or
-/// mask columns, or choose the key.
+/// The columns and record key of a table as consumers see them, after the settings that exclude
+/// columns, mask columns or choose the key are applied.
 pub(crate) struct Shape<'a> {
     name: &'a TableName,
     definition: &'a Definition,
@@ -142,8 +142,8 @@ impl<'a> Shape<'a> {
         self.followed.rules.hides(&self.name.plain(), &self.columns[index])
     }
 
-    /// Fails if a column rule masks or excludes a key column. This includes the table's own key,
-    /// because snapshots store its values to track their progress.
+    /// Fails if the settings mask or exclude a column of the record key or of the table's primary
+    /// key. The primary key counts because snapshots store its values to track their progress.
     pub(crate) fn check(&self) -> Result<()> {
         let mut keys = self.definition.key_indexes().into_iter().chain(self.key.iter().copied());
         let Some(index) = keys.find(|index| self.hides(*index)) else { return Ok(()) };
@@ -153,8 +153,8 @@ impl<'a> Shape<'a> {
         )))
     }
 
-    /// Returns the table's schema version at the position `at`, and appends a table description to
-    /// `output` if that version is new (rule R4).
+    /// Returns the table's schema version at position `at`. If the version is new, also publishes
+    /// it by appending a table description record to `output` (rule R4).
     pub(crate) fn describe(
         self,
         settings: &Settings,

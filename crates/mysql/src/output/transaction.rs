@@ -1,4 +1,5 @@
-//! Numbers the events of a transaction, and writes those that an earlier run has not delivered.
+//! Writes the records of one transaction. Change events are numbered, so that those delivered
+//! before a restart can be skipped.
 
 use std::sync::Arc;
 
@@ -42,7 +43,7 @@ impl Ddl<'_> {
     }
 }
 
-/// The transaction that is being delivered.
+/// The state of the source transaction whose records are currently being written.
 pub(crate) struct Open {
     before: Arc<TransactionStart>,
     pub(crate) start: Location,
@@ -62,7 +63,8 @@ pub(crate) struct Open {
     /// The SQL statement that produced the following row events. Set only if `include.query` is
     /// enabled.
     pub(crate) query: Option<String>,
-    /// The tables for which the transaction has a gap record.
+    /// The tables for which this transaction has already reported undeliverable changes with a gap
+    /// record.
     pub(crate) gaps: Vec<TableName>,
 }
 
@@ -97,13 +99,14 @@ impl Open {
         &self.before.position
     }
 
-    /// Returns the seed from which this transaction's new table and column ids are derived. The
-    /// seed is the same when the transaction is read again.
+    /// Returns the seed for generating the ids of a table or columns that this transaction creates.
+    /// The seed is deterministic, so a restart generates the same ids.
     pub(crate) fn id_origin(&self, table: &TableName) -> String {
         format!("{} {} {table}", self.id, self.time_us)
     }
 
-    /// Returns the restart position after `events` events.
+    /// Returns the position from which a restart resumes once the first `events` change events of
+    /// this transaction are delivered.
     pub(crate) fn after(&self, events: u64) -> Arc<dyn Position> {
         let events = events.max(self.delivered);
         Arc::new(InsideTransaction { start: Arc::clone(&self.before), events })
@@ -170,7 +173,8 @@ impl Open {
         Ok(())
     }
 
-    /// Writes a `ddl` record for a schema change. Does nothing if each table has its own topic.
+    /// Writes a `ddl` record for a schema change to the trail. Does nothing if the connector writes
+    /// to one topic per table instead.
     pub(crate) fn emit_ddl(
         &mut self,
         cx: &mut Context,
@@ -210,8 +214,8 @@ impl Open {
         cx.output.records.extend(record.ok());
     }
 
-    /// Sends the buffered records to the worker, except for the last change. That change is
-    /// retained because it may have to carry the transaction's event count.
+    /// Sends the buffered records to the worker, except for the last change. That change is held
+    /// back because the final change of a transaction must carry the transaction's event count.
     pub(crate) async fn send(&mut self, cx: &mut Context) -> Result<()> {
         let last = cx.output.records.iter().rposition(|record| record.hw.is_some()).unwrap_or(0);
         self.first = self.first.saturating_sub(last);

@@ -1,5 +1,7 @@
-//! Checks the server, the grants and the tables before a start and for the doctor, and checks an
-//! operator's change to the offset. Changes nothing in the database. Uses `catalog` and `output`.
+//! Read-only checks of the server's settings, the user's grants and the captured tables. They run
+//! before the connector starts and for `highwater doctor`.
+//!
+//! This module also validates an operator's change to the offset. Uses `catalog` and `output`.
 
 pub(crate) mod move_plan;
 mod offset_edit;
@@ -47,8 +49,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns the warning messages to show in the task's status, except the one about
-    /// [`Self::cascading`].
+    /// Returns the warnings to show in the task's status. The warning about cascading foreign keys
+    /// is omitted, because it is reported separately.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warnings = self.findings.iter().filter(|finding| finding.severity > Severity::Note);
         let warnings = warnings.filter(|finding| finding.code != code::CASCADE);

@@ -1,4 +1,4 @@
-//! Plans an operator's move of the offset.
+//! Plans an operator's request to move the connector's offset to another binary log position.
 
 use std::sync::Arc;
 

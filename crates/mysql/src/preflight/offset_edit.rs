@@ -98,8 +98,8 @@ async fn checked(
     Ok(offset)
 }
 
-/// Builds the offset to store after an operator's edit. If only the file position or only the GTIDs
-/// were changed, the other part no longer matches and is dropped.
+/// Builds the offset to store after an operator's edit. If only the file position was edited, the
+/// GTID set is dropped because it no longer matches, and vice versa.
 fn settled(wanted: Offset, current: Option<&Offset>, server: &str) -> Result<Offset> {
     let Some(current) = current else { return Ok(Offset { state: None, partial: None, ..wanted }) };
     if wanted.state.is_some_and(|state| Some(state) != current.state)

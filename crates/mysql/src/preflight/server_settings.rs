@@ -22,7 +22,8 @@ enum Hosting {
 pub(super) struct Facts {
     hosting: Hosting,
     is_replica: bool,
-    /// Amazon's `binlog retention hours`, if the user may read it. 0 stands for NULL.
+    /// The `binlog retention hours` setting of Amazon RDS, or `None` if it cannot be read. A NULL
+    /// setting is stored as 0.
     retention_hours: Option<u64>,
 }
 

@@ -76,7 +76,8 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Reports the patterns that match nothing. With `is_error`, an include list with such a pattern prevents the start.
+/// Reports the include and exclude patterns that match no database or table. If `is_error` is true,
+/// an unmatched include pattern is an error instead of a warning.
 async fn patterns(
     endpoint: &Endpoint,
     session: &mut Connection,

@@ -13,7 +13,8 @@ use crate::error::{Result, code};
 use crate::name::TableName;
 use crate::settings::Filter;
 
-/// Adds the findings to `report`. With `is_first`, a captured `MERGE` table prevents the start.
+/// Adds to `report` the captured tables whose rows can change without row events. A captured
+/// `MERGE` table is an error on the first start (`is_first`), and a warning later.
 pub(super) async fn check(
     endpoint: &Endpoint,
     session: &mut Connection,
@@ -44,7 +45,8 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Returns the warning that foreign keys change `tables`. It names all of them.
+/// Returns a warning that cascading foreign keys change rows of `tables` without logging them.
+/// Returns `None` if `tables` is empty.
 pub(crate) fn cascade_notice(tables: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     let names = joined(tables);
     (!names.is_empty()).then(|| format!("foreign keys change rows of {names} without logging them"))
@@ -54,7 +56,7 @@ fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
     names.into_iter().map(|name| name.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the remedy that stops the capture of `tables`.
+/// Returns the advice, for an error message, on how to exclude `tables` from capture.
 fn exclusion(filter: &Filter, tables: &[TableName]) -> String {
     if !filter.tables.include.is_empty() {
         return format!("change table.include.list so that it does not match {}", joined(tables));
@@ -101,8 +103,8 @@ async fn cascades(
     Ok(())
 }
 
-/// Reports captured `MERGE` tables and their members. The server logs a write only under the name
-/// that the statement used.
+/// Reports `MERGE` tables that are captured or that have a captured member table. Changes can be
+/// missed, because the server logs a write only under the table name that the statement used.
 async fn merge_tables(
     endpoint: &Endpoint,
     session: &mut Connection,

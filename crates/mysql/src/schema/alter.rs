@@ -14,9 +14,10 @@ pub(super) fn is_same_name(left: &str, right: &str) -> bool {
 }
 
 impl Column {
-    /// Builds a column from its declaration in a DDL statement. The type is marked as uncertain if
-    /// the declaration does not fully determine it. For example, a text column may inherit its
-    /// character set from the table, whose default is `table_charset`.
+    /// Builds a column from its declaration in a DDL statement. `table_charset` is the table's
+    /// default character set.
+    ///
+    /// The column's type is marked as uncertain if the declaration does not fully determine it.
     fn declared(name: &str, spec: &ColumnSpec, table_charset: &str) -> Self {
         let (type_name, default_arguments) = match spec.type_name.as_str() {
             "bool" | "boolean" => ("tinyint", "1"),
@@ -84,8 +85,10 @@ impl Column {
 }
 
 impl Definition {
-    /// Returns the definition after a statement, or `None` if the statement does not fit these
-    /// columns. `origin` identifies the statement, and determines the ids of new columns.
+    /// Applies a DDL statement to this table definition and returns the result. Returns `None` if
+    /// the statement is inconsistent with the existing columns.
+    ///
+    /// `origin` is the seed for the ids of new columns.
     pub(crate) fn altered(&self, alteration: &Alteration, origin: &str) -> Option<Self> {
         let mut new = Self { columns: Vec::new(), ..self.clone() };
         new.charset = alteration.charset.as_ref().unwrap_or(&self.charset).clone();
@@ -143,8 +146,8 @@ impl Definition {
         }
     }
 
-    /// Returns the definition of a table that `CREATE TABLE … LIKE` copies from this one. `origin`
-    /// determines its ids.
+    /// Returns the definition of a new table created from this one with `CREATE TABLE … LIKE`.
+    /// `origin` is the seed for the new table and column ids.
     pub(crate) fn copied(&self, origin: &str) -> Self {
         let name_of = |id: &String| {
             self.visible()
@@ -191,9 +194,11 @@ impl Definition {
         Some(())
     }
 
-    /// Fills in this definition's details from `current`, the definition in the data dictionary.
-    /// `later` lists the alterations logged between the two. Returns `None` if applying `later` to
-    /// this definition does not give the column names of `current`.
+    /// Completes this older table definition with details from `current`, the definition now in the
+    /// data dictionary.
+    ///
+    /// `later` lists the alterations logged between the two. Returns `None` if applying them does
+    /// not give the column names of `current`.
     pub(crate) fn refined(&self, later: &[Alteration], current: &Self) -> Option<Self> {
         let (mut last, mut retyped) = (self.clone(), HashSet::new());
         for (number, alteration) in later.iter().enumerate() {
@@ -288,11 +293,12 @@ impl Definition {
         Some(definition)
     }
 
-    /// Assigns table and column ids, reusing those of the earlier definition `prior`. A column
-    /// keeps its id if it has the same name and the same position among the columns that both
-    /// definitions share. Other columns get new ids derived from `origin`.
+    /// Assigns table and column ids to this definition, reusing the ids of the earlier definition
+    /// `prior` where possible.
     ///
-    /// A column that seems to have moved may instead have swapped its name with another.
+    /// A column keeps its id if its name is unchanged, and so is its order among the columns common
+    /// to both definitions. Order matters because a column that seems to have moved may have
+    /// swapped names with another. Other columns get new ids, generated from the seed `origin`.
     pub(crate) fn adopt(mut self, prior: &Self, origin: &str) -> Self {
         let common: Vec<&Column> =
             prior.visible().filter(|column| self.position(&column.name).is_some()).collect();
@@ -340,7 +346,8 @@ impl Definition {
             && self.visible().zip(other.visible()).all(|(a, b)| is_same_name(&a.name, &b.name))
     }
 
-    /// Returns true if a statement may change the order of this table's keys.
+    /// Returns true if `alteration` may change the sort order of this table's rows, by redefining a
+    /// text column of its key.
     pub(crate) fn is_reordered_by(&self, alteration: &Alteration) -> bool {
         let key = self.key_indexes().into_iter().map(|index| &self.columns[index]);
         key.filter(|column| column.has_text()).any(|column| {
@@ -356,7 +363,8 @@ impl Definition {
         self.visible().find(|own| own.id.is_some() && own.id == column.id)
     }
 
-    /// Returns the name that this definition's column `name` has in `other`.
+    /// Finds the column `name` in this definition, and returns the name of the column with the same
+    /// id in `other`.
     pub(super) fn name_in(&self, other: &Self, name: &str) -> Option<String> {
         Some(other.by_id(&self.columns[self.position(name)?])?.name.clone())
     }
@@ -388,7 +396,8 @@ pub(super) fn edits(edit: &ColumnEdit, column: &Column) -> bool {
     }
 }
 
-/// Returns true if a statement may change a column's type without naming the column.
+/// Returns true if a table-wide clause of `alteration`, such as `CONVERT TO CHARACTER SET`, may
+/// change the type of `column`.
 fn is_unsettled_by(alteration: &Alteration, column: &Column) -> bool {
     alteration.is_opaque || alteration.converts_text && column.has_text()
 }
@@ -407,7 +416,8 @@ pub(super) mod tests {
         }
     }
 
-    /// Returns a table as the dictionary would show it. Each column's id is its first name.
+    /// Builds a table definition for tests from a `CREATE TABLE` column list. Each column's id is
+    /// set to its name.
     pub(in crate::schema) fn table(columns: &str) -> Definition {
         let created = alteration(&format!("CREATE TABLE t ({columns})"));
         let mut table = Definition::default().altered(&created, "").unwrap();

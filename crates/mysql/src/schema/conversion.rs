@@ -5,8 +5,8 @@ use super::{Column, Definition, Kind};
 use crate::binlog::statement::{Alteration, ColumnEdit};
 
 impl Definition {
-    /// Returns the reason that rows already delivered to consumers are wrong after `alteration`
-    /// changes this definition to `new`. Returns `None` if the rows are still correct.
+    /// Explains why rows already delivered to consumers are out of date after `alteration` changes
+    /// this table definition to `new`. Returns `None` if the rows are still correct.
     pub(crate) fn invalidated_by(&self, new: &Self, alteration: &Alteration) -> Option<String> {
         for column in new.visible() {
             let name = &column.name;
@@ -37,8 +37,8 @@ impl Definition {
         (!key.eq(new.key.iter().cloned().map(Some))).then(|| "its key changed".to_owned())
     }
 
-    /// Returns true if a column of `new` takes a name that another column has or had. Consumers
-    /// that identify columns by name would then hold the other column's values under that name.
+    /// Returns true if a column in `new` has a name that previously belonged to a different column.
+    /// Consumers that identify columns by name would confuse the two.
     pub(crate) fn has_name_reused_by(&self, new: &Self) -> bool {
         new.visible().any(|column| match self.position(&column.name) {
             Some(index) => self.columns[index].id != column.id,

@@ -1,4 +1,5 @@
-//! The columns and the key of a table, from the dictionary or from a table map.
+//! Table definitions: the columns and key of a table, built from `information_schema` or from a
+//! binlog table map event.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,8 @@ pub(crate) enum Kind {
     Timestamp(u8),
     /// A text type, with its maximum length in characters if that is known.
     Text(Option<u64>),
-    /// A binary type, with the size of a `BINARY` column, or 0 for other types.
+    /// A binary string type. The field is the length of a fixed-size `BINARY` column, or 0 for
+    /// `VARBINARY` and `BLOB`.
     Binary(u16),
     Enum(Vec<String>),
     Set(Vec<String>),
@@ -92,7 +94,7 @@ impl Kind {
         }
     }
 
-    /// Returns the type as far as a table map shows it.
+    /// Derives a column's type from its entry in a table map event, which may lack some details.
     fn of(column: &MappedColumn, charset: &str, labels: Vec<String>) -> Self {
         use Storage as S;
         match column.storage {
@@ -156,7 +158,7 @@ pub(crate) fn literals(text: &str) -> Vec<String> {
     found
 }
 
-/// One column of a row image.
+/// The definition of one table column.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Column {
     /// The column's id, which survives renames. `None` in definitions read from the data dictionary
@@ -188,8 +190,8 @@ pub(crate) struct Column {
     /// data dictionary was read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_uncertain: bool,
-    /// Whether a logged declaration determines how to decode the column's values, even though other
-    /// details of its type are uncertain.
+    /// Whether a logged DDL statement gave enough of the column's type to decode its values, even
+    /// if `is_uncertain` is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_declared: bool,
 }
@@ -218,7 +220,8 @@ impl Column {
         (self.is_uncertain, self.is_declared) = (true, false);
     }
 
-    /// Returns true if this column and its table map entry determine the column's values.
+    /// Returns true if enough is known about this column's type to decode its values. `mapped` is
+    /// the column's entry in the table map event.
     fn decodes(&self, mapped: &MappedColumn) -> bool {
         let lacks_charset = matches!(self.kind, Kind::Text(_))
             && self.charset.is_empty()
@@ -248,8 +251,8 @@ impl Column {
         })
     }
 
-    /// Returns this column with the details from a table map, or `None` if the map contradicts the
-    /// column. `seen` is the column as the map alone describes it.
+    /// Checks this column against its entry in a table map event, and adds the entry's details.
+    /// Returns `None` if they conflict. `seen` is a column built from the entry alone.
     fn confirmed(&self, seen: &Self, mapped: &MappedColumn) -> Option<Self> {
         use Kind as K;
         let has_labels = mapped.labels.is_some();
@@ -297,7 +300,7 @@ impl Column {
     }
 }
 
-/// The columns of a table in the order of its row images.
+/// A table's definition: its key and its columns, in the order in which row events store them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Definition {
     /// The table's id, which survives renames. `None` in definitions read from the data dictionary
@@ -318,21 +321,22 @@ pub struct Definition {
     /// The ids of the columns that logged statements dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dropped_columns: Vec<String>,
-    /// The names, in lower case, that dropped or renamed columns had and that no column has now.
+    /// The former names of dropped or renamed columns, in lower case. A name is listed only while
+    /// no column uses it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) vacant_names: Vec<String>,
-    /// The ids of columns that stay hidden although their exclusion or mask was removed from the
-    /// settings.
+    /// The ids of columns that remain excluded or masked for now, although the settings no longer
+    /// require it.
     ///
-    /// Unread DDL may rename such a column to a name that a new exclusion or mask matches. The
-    /// column therefore stays hidden until the connector has read that DDL.
+    /// DDL that the connector has not read yet may rename such a column to a name that the new
+    /// settings do exclude or mask. The column is revealed once that DDL has been read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) withheld: Vec<String>,
     /// The ids of the columns that the connector's settings exclude or mask.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) restricted: Vec<String>,
-    /// For each column that may be an excluded or masked column under another name, the ids that the
-    /// hidden column may have had. The keys are column ids.
+    /// The columns that unlogged DDL may have renamed from an excluded or masked column. Maps each
+    /// such column's id to the ids of the excluded or masked columns that it could be.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub(crate) suspects: std::collections::BTreeMap<String, Vec<String>>,
     /// The name that this table had before another table replaced it. Column exclusions and masks
@@ -343,7 +347,7 @@ pub struct Definition {
     /// through the logged DDL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_untraced: bool,
-    /// The character set of new text columns that name none. Empty if it is unknown.
+    /// The table's default character set, which new text columns inherit. Empty if it is unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) charset: String,
     /// The foreign keys whose actions change this table's rows without row events.
@@ -367,7 +371,8 @@ impl Definition {
         self
     }
 
-    /// Returns true if every column is known well enough to decode rows whose table map has no names.
+    /// Returns true if this definition knows every column's type well enough to decode the row
+    /// events after `map`, a table map event without column names.
     pub(crate) fn decodes(&self, map: &TableMap) -> bool {
         self.columns
             .iter()
@@ -375,7 +380,8 @@ impl Definition {
             .all(|(own, mapped)| own.is_hidden || own.decodes(mapped))
     }
 
-    /// Returns true if the rows after `map` have an old temporal format of an unknown size.
+    /// Returns true if `map` has a date or time column in the old storage format whose fractional
+    /// precision is unknown. Its rows then cannot be decoded.
     pub(crate) fn lacks_digits_for(&self, map: &TableMap) -> bool {
         let mut pairs = self.columns.iter().zip(&map.columns);
         pairs.any(|(own, mapped)| mapped.storage.is_old_temporal() && !own.decodes(mapped))
@@ -388,7 +394,8 @@ impl Definition {
         row_end.is_some_and(|index| matches!(self.columns[index].kind, Kind::Int { .. }))
     }
 
-    /// Adds the hidden period columns of a system-versioned table that declares none.
+    /// Adds the hidden `row_start` and `row_end` columns that MariaDB creates for a
+    /// system-versioned table that does not declare them.
     pub(crate) fn add_implicit_period(&mut self) {
         let hidden = |name| Column { is_hidden: true, ..Column::new(name, Kind::Timestamp(6)) };
         let end = self.visible().count();
@@ -396,7 +403,8 @@ impl Definition {
         self.row_end = Some("row_end".to_owned());
     }
 
-    /// Removes the row end and the hidden period columns of system versioning.
+    /// Removes system versioning from this definition: clears `row_end`, and drops the hidden
+    /// `row_start` and `row_end` columns.
     pub(super) fn remove_period(&mut self) {
         self.columns.retain(|column| !column.is_hidden || column.name.starts_with(ROW_HASH));
         self.row_end = None;

@@ -5,7 +5,8 @@ use super::alter::is_same_name;
 use crate::binlog::statement::{Alteration, Effect, ForeignKey};
 use crate::name::TableName;
 
-/// Renames `columns`. `renames` has pairs of an old and a new name, which apply at the same time.
+/// Applies `renames`, pairs of an old and a new name, to the names in `columns`. All renames apply
+/// at once, so two names can be swapped.
 pub(crate) fn rename_columns<'a>(
     columns: &mut [String],
     renames: impl Iterator<Item = (&'a String, &'a String)>,
@@ -48,7 +49,8 @@ impl Definition {
         }
     }
 
-    /// Returns this table's foreign keys with the names that their columns have in `other`.
+    /// Returns this table's foreign keys, with each column renamed to the name that it has in the
+    /// definition `other`.
     pub(super) fn keys_in(&self, other: &Self) -> Vec<ForeignKey> {
         let translate = |key: &ForeignKey| {
             let columns = key.columns.iter().map(|name| self.name_in(other, name));

@@ -126,7 +126,7 @@ impl Layout {
         Ok(out)
     }
 
-    /// Returns a field that no longer borrows from its event.
+    /// Returns an owned copy of the field in column `index`, decoding a binlog value to text.
     pub(crate) fn owned(&self, index: usize, field: &Field<'_>) -> Field<'static> {
         match field {
             Field::Absent => Field::Absent,
@@ -163,7 +163,8 @@ fn binary(kind: &Kind, bytes: &[u8], out: &mut String) -> Parsed<()> {
     Ok(())
 }
 
-/// The reason that a row cannot be delivered. It quotes no value.
+/// An error message that explains why a row cannot be delivered. The message never includes column
+/// values.
 #[derive(Clone, Debug)]
 pub(crate) struct RowError(pub(crate) String);
 
@@ -184,14 +185,15 @@ impl From<ValueError> for RowError {
     }
 }
 
-/// A row image.
+/// The field values of one row, with the layout needed to decode them for a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Image<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) fields: &'a [Field<'a>],
     /// The cell to report for a column that the row image omits.
     pub(crate) absent: Cell<'static>,
-    /// Whether dates are encoded as numbers. A date such as `0000-00-00` has no numeric form.
+    /// Whether records encode dates as numbers. If so, an invalid date such as `0000-00-00` cannot
+    /// be represented.
     pub(crate) has_modes: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Maps columns to the types of the change model, as Debezium's MySQL connector does.
+//! Maps MySQL column types to Highwater's logical types, following Debezium's MySQL connector.
 
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
 
@@ -44,9 +44,10 @@ impl Column {
         }
     }
 
-    /// Sets the column's default value from its text in the data dictionary. MariaDB marks a
-    /// constant by quoting it (`is_quoted`). MySQL marks an expression with a flag
-    /// (`is_expression`).
+    /// Sets the column's default value from its text in the data dictionary.
+    ///
+    /// `is_quoted` is true for MariaDB, which puts string constants in quotes. `is_expression` is
+    /// true if MySQL flags the default as an expression.
     pub(crate) fn set_default(&mut self, text: &str, is_quoted: bool, is_expression: bool) {
         let is_number = text.parse::<f64>().is_ok();
         let constant = match is_quoted && !is_number {

@@ -1,5 +1,5 @@
-//! Table definitions, and how they give names and values to the fields of a row. No I/O. Uses
-//! `binlog`.
+//! Table definitions, and their use in naming and decoding the fields of a row. Does no I/O.
+//! Depends on the `binlog` module.
 
 mod alter;
 mod conversion;

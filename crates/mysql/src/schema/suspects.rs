@@ -1,7 +1,9 @@
-//! Finds the columns that may be an excluded or masked column after DDL that was not logged (rule R10).
+//! Keeps excluded and masked columns hidden after DDL that was not logged, by finding every column
+//! that could be one of them (rule R10).
 //!
-//! Dropping earlier columns moves the hidden column to the left, a rename can give it the name of a
-//! dropped column, and an added column can take its own name.
+//! Neither position nor name identifies a column after such DDL. Dropping earlier columns shifts
+//! its position. It may be renamed to the name of a dropped column, and a new column may take its
+//! old name.
 
 use highwater_cdc::schema::new_id;
 
@@ -15,7 +17,8 @@ impl Definition {
         self.visible().enumerate().filter(move |(_, column)| is_restricted(column))
     }
 
-    /// Returns the names of the columns that could be an excluded or masked column of `prior`.
+    /// Returns the names of the columns that could be, after unlogged DDL, a column that was
+    /// excluded or masked in the earlier definition `prior`.
     pub(super) fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
         let columns: Vec<&Column> = self.visible().collect();
         let drops = prior.visible().count().saturating_sub(columns.len());
@@ -51,7 +54,8 @@ impl Definition {
         suspects
     }
 
-    /// Records that the columns with these names may be any of the restricted columns.
+    /// Marks the columns in `names` as possibly being an excluded or masked column under another
+    /// name, so that they are hidden too.
     pub(super) fn suspecting(mut self, names: &[String]) -> Self {
         for column in self.columns.iter().filter(|column| names.contains(&column.name)) {
             self.suspects.extend(column.id.clone().map(|id| (id, self.restricted.clone())));
@@ -61,9 +65,12 @@ impl Definition {
         self
     }
 
-    /// Gives new ids to each column that has taken the type of a later restricted column of `prior`,
-    /// and to that restricted column. Such a change can be a drop, a rename and an addition that leave
-    /// all names in their places.
+    /// Detects an excluded or masked column that unlogged DDL may have moved, and hides its
+    /// possible new position too.
+    ///
+    /// For example, `(a INT, secret TEXT)` in `prior` is now `(a TEXT, secret TEXT)`. Perhaps `a`
+    /// was dropped, `secret` was renamed to `a`, and a new `secret` was added. Both columns
+    /// therefore get new ids and are hidden.
     pub(crate) fn doubting_types(mut self, prior: &Self, origin: &str) -> Self {
         let mut names = Vec::new();
         for (index, hidden) in prior.restricted_columns() {

@@ -1,9 +1,10 @@
-//! The properties of MySQL's JDBC driver that stand for the connector's own keys.
+//! Translates MySQL JDBC driver properties, such as `driver.sslMode`, to the equivalent connector
+//! settings.
 
 use highwater_cdc::debezium::driver::{Alias, TIMEOUT, millis, same};
 use highwater_connector::KeyType;
 
-/// The values of `driver.sslMode`, in the spelling of `database.ssl.mode`.
+/// The accepted values of the JDBC property `driver.sslMode`, spelled as for `database.ssl.mode`.
 const SSL_MODES: &[&str] = &[
     "",
     "disabled",

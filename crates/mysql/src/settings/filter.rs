@@ -10,16 +10,17 @@ use crate::name::TableName;
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
 
-/// The include and exclude lists.
+/// Selects the tables to capture, using the configured include and exclude lists for databases and
+/// tables.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     pub(crate) databases: NameFilter,
     pub(crate) tables: NameFilter,
-    /// The value of `table.exclude.list`, for remedies that extend it.
+    /// The configured text of `table.exclude.list`. Error messages use it to suggest a longer list.
     pub(crate) exclude_list: String,
     /// The tables that are ignored because `snapshot.mode=initial_only` has finished with them.
     pub(crate) finished: BTreeSet<TableName>,
-    /// The signal table, which is captured whatever the lists say.
+    /// The name of the signal table, which is captured regardless of the include and exclude lists.
     signals: Option<String>,
 }
 
@@ -52,8 +53,10 @@ impl Filter {
             && !self.tables.include.spells_out(&name.plain(), &name.table)
     }
 
-    /// Returns true if the table matches the filter but is skipped as the work table of an online
-    /// schema change. This applies only to tables that a wildcard selects.
+    /// Returns true if the include and exclude lists select the table, but it is skipped as a
+    /// temporary table of an online schema change tool such as gh-ost.
+    ///
+    /// Only tables that are selected by a wildcard are skipped.
     pub(crate) fn is_left_out(&self, name: &TableName) -> bool {
         self.is_listed(name) && self.is_work_table(name) && !self.is_signal_table(name)
     }

@@ -1,4 +1,4 @@
-//! The configuration, under the names of Debezium's MySQL connector.
+//! Parses the connector's configuration, which uses the same keys as Debezium's MySQL connector.
 
 mod driver;
 mod filter;
@@ -18,7 +18,7 @@ pub(crate) use filter::Filter;
 pub use keys::UNIMPLEMENTED_KEYS;
 pub(crate) use keys::definition;
 
-/// A checked configuration.
+/// The validated configuration of a MySQL or MariaDB connector.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub(crate) shared: SourceSettings,
@@ -32,7 +32,7 @@ pub struct Settings {
     pub(crate) has_schema_changes: bool,
     pub(crate) has_queries: bool,
     pub(crate) heartbeat_query: Option<String>,
-    /// The envelope's `source.connector`.
+    /// The value of the `source.connector` field in change events.
     pub(crate) connector: &'static str,
     pub(crate) fingerprint: String,
 }
@@ -119,7 +119,8 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     problems
 }
 
-/// Returns a fingerprint of the settings that decide which events a transaction has.
+/// Returns a checksum of the settings that determine which change events are delivered, such as
+/// `table.include.list`. It is used to detect changes to these settings.
 pub(crate) fn fingerprint(config: &Config) -> String {
     const COUNTED: [&str; 8] = [
         "database.include.list",

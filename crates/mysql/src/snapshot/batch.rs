@@ -24,17 +24,21 @@ pub(super) struct Batch {
     stamp: Stamp,
     position: Arc<dyn Position>,
     read: TableRead,
-    /// The job as it is stored once the step is complete.
+    /// The snapshot job with this batch's progress applied. It is saved when the batch ends.
     pub(super) job: Job,
-    /// Whether the output transaction may be committed after any row. This is false for a chunk,
-    /// because a restart can find a partly written chunk's rows only on a trail.
+    /// Whether the output transaction may be committed partway through this batch.
+    ///
+    /// It is false for a chunk, because a partly written chunk can be recovered after a restart
+    /// only if the output is a trail.
     pub(super) may_split: bool,
 }
 
 impl Batch {
-    /// Starts a batch, after storing an `Intent` so that a restart can detect an interrupted write.
-    /// From then on, changes to keys within `reach` are delivered. The first batch of a snapshot
-    /// also writes the table's begin mark.
+    /// Starts writing a batch of snapshot records. First stores an `Intent`, so that a restart can
+    /// detect an interrupted batch.
+    ///
+    /// From now on, binlog changes are delivered for the keys within `reach`. The first batch of a
+    /// snapshot also writes the record that marks the snapshot's start.
     pub(super) async fn begin(
         cx: &mut Context,
         location: &Location,
@@ -63,8 +67,8 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Writes one snapshot row. `last` is the `SnapshotMark` if this is the table's last row, and
-    /// `None` otherwise.
+    /// Writes one snapshot row. For the table's final row, `last` gives the marker that flags the
+    /// record as final.
     pub(super) async fn row(
         &mut self,
         cx: &mut Context,
@@ -108,7 +112,8 @@ impl Batch {
         Ok(())
     }
 
-    /// Writes a record that tells consumers to keep only this snapshot's rows (rule R2).
+    /// Writes the record, if `cleanup` requires one, that tells consumers to discard rows which are
+    /// not in this snapshot (rule R2).
     fn clean_up(&mut self, cx: &mut Context, cleanup: Cleanup) -> Result<()> {
         let point = self.job.cursor.began.clone().map(|began| began.point).unwrap_or_default();
         let mark = if self.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };

@@ -7,15 +7,16 @@ use crate::changes::key_of;
 use crate::schema::{Definition, Kind, Layout};
 use crate::tracking::Cursor;
 
-/// The key of a chunk's last row.
+/// The primary key of the last row in a snapshot chunk. The next chunk starts after this key.
 ///
-/// Text alone cannot stand for a key. Some character sets have two codes for one character, or
-/// bytes without a character, so the text can convert back to a key that sorts elsewhere.
+/// Text columns are also kept as raw bytes. In some character sets, decoded text can convert back
+/// to different bytes, which sort differently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Boundary {
-    /// The value of each key column, as records have it.
+    /// The value of each key column, as text.
     pub(super) key: Vec<String>,
-    /// See [`Cursor::frontier_bytes`].
+    /// The raw bytes of each text column of the key, in hexadecimal. See
+    /// [`Cursor::frontier_bytes`].
     pub(super) bytes: Vec<String>,
 }
 
@@ -40,7 +41,8 @@ impl Boundary {
     }
 }
 
-/// Returns true if the text of `key` can only have come from one sequence of stored bytes.
+/// Returns true if every text value in `key` converts back to exactly one byte sequence in its
+/// column's character set.
 pub(crate) fn is_unambiguous(definition: &Definition, key: &[String]) -> bool {
     definition.key_indexes().into_iter().zip(key).all(|(index, text)| {
         let column = &definition.columns[index];

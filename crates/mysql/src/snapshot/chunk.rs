@@ -1,4 +1,5 @@
-//! Decides which rows a chunk delivers, and which changes are delivered after it. No I/O.
+//! Merges the rows of a snapshot chunk with concurrent binlog changes, and tracks the key range
+//! that the snapshot has covered. Does no I/O.
 
 use super::Order;
 use super::boundary::Boundary;
@@ -33,7 +34,8 @@ pub(super) struct Chunk {
     pub(super) is_last: bool,
 }
 
-/// Returns true if streamed changes are left out for keys that the snapshot `job` has not read yet.
+/// Returns true if binlog changes can be skipped for the rows that the snapshot `job` has not read
+/// yet. This requires an unfiltered snapshot, and keys that the connector can compare.
 pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
     job.cursor.reach != Reach::All
         && Order::of(definition) == Order::Known
@@ -41,7 +43,7 @@ pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
 }
 
 impl Fetched {
-    /// Adds the rows of the query that continued after these rows.
+    /// Appends `next`, the rows of the following chunk.
     pub(super) fn append(&mut self, mut next: Self) {
         if !next.rows.is_empty() {
             self.last = next.last;
@@ -63,8 +65,9 @@ impl Fetched {
         if self.last.is_none() { self.is_last } else { self.last != Boundary::stored(&job.cursor) }
     }
 
-    /// Applies the changes that were logged during the query. Returns `None` if they removed all
-    /// rows of a first chunk, which must then be read again.
+    /// Applies the binlog changes that were buffered during the query to these rows. Returns `None`
+    /// if this is the table's first chunk and all its rows were deleted. It must then be read
+    /// again.
     pub(super) fn merge(self, window: Window, layout: &Layout, job: &Job) -> Option<Chunk> {
         let (definition, is_last) = (&layout.definition, self.is_last);
         let frontier = last_key(layout, &self.rows);

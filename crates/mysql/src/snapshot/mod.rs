@@ -1,12 +1,13 @@
-//! Reads tables between transactions, one chunk at a time and without locks. Uses `changes`,
+//! Takes table snapshots in chunks, between binlog transactions and without locks. Uses `changes`,
 //! `tracking`, `catalog` and `output`.
 //!
-//! Each chunk is delivered as of the stream's position. In a first snapshot, the changes of keys that
-//! are still to be read are left out, so that a row arrives either as read or as inserted. That needs
-//! keys that can be compared here. Otherwise all changes flow from the table's first record on.
+//! Each chunk shows its rows as of the connector's current binlog position. During a table's first
+//! snapshot, changes to rows that have not been read yet are skipped, so that each row arrives
+//! once: as a snapshot row or as an insert. This requires keys that the connector can compare. For
+//! other keys, all changes are delivered from the start of the snapshot.
 //!
-//! `schedule` and `chunk` make the decisions, `step`, `read` and `readers` do the I/O, and `batch` writes the
-//! records.
+//! `schedule` and `chunk` make the decisions. `step`, `read` and `readers` do the I/O. `batch`
+//! writes the records.
 
 mod batch;
 mod boundary;

@@ -11,7 +11,8 @@ use crate::name::TableName;
 use crate::output::Shape;
 use crate::schema::{Column, Definition, Kind, Layout};
 
-/// The extent to which a table's key can order its rows for a chunked snapshot.
+/// Indicates whether a table can be read in chunks by key, and whether the connector can compare
+/// those keys itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Order {
     /// The table cannot be read in chunks.
@@ -50,8 +51,8 @@ impl Order {
     }
 }
 
-/// Formats a key value as an SQL literal. Comparing the column with this literal gives the same
-/// order as the column's index. `hex` has the stored bytes of a text value, if they are known.
+/// Formats a key value as an SQL literal that compares in the same order as the column's index. For
+/// a text column, `hex` holds the value's raw bytes, or is empty if they are unknown.
 fn key_literal(column: &Column, text: &str, hex: &str) -> String {
     let only = |text: &str, is_valid: fn(char) -> bool| {
         text.chars().filter(|letter| is_valid(*letter)).collect::<String>()
@@ -73,7 +74,8 @@ fn key_literal(column: &Column, text: &str, hex: &str) -> String {
     }
 }
 
-/// Returns the query for the rows that meet `condition`. Columns that records leave out are not read.
+/// Builds the `SELECT` for the table's rows that meet `condition`. Excluded columns are selected as
+/// `NULL`.
 pub(super) fn select(
     name: &TableName,
     definition: &Definition,
@@ -124,7 +126,8 @@ fn select_list(name: &TableName, list: Vec<String>, condition: Option<&str>) -> 
     )
 }
 
-/// Limits the query `sql` to the first `limit` rows after a key.
+/// Extends the query `sql` so that it returns the first `limit` rows after the key `after`, in key
+/// order.
 pub(super) fn select_chunk(
     mut sql: String,
     definition: &Definition,

@@ -27,7 +27,8 @@ use crate::tracking::{Job, Reach, Tracker, restart};
 /// privilege to take it.
 pub(super) const LOCK_WARNING: &str = "lock";
 
-/// The longest pause between two checks whether a commit is visible.
+/// The maximum polling interval while a snapshot waits for a logged commit to become visible to
+/// queries.
 const LONGEST_PAUSE: Duration = Duration::from_millis(512);
 
 impl Step<'_> {
@@ -83,8 +84,8 @@ impl Step<'_> {
         Ok(true)
     }
 
-    /// Reads and delivers, in one transaction, a table whose key cannot order its rows. Returns
-    /// false if the table changed and must be read again.
+    /// Snapshots a table in a single query, because its key does not allow reading in chunks.
+    /// Returns false if the table changed and must be read again.
     ///
     /// The read needs an exact binlog position. On MySQL, that position is known only if the table
     /// is briefly unchanged.
@@ -168,15 +169,17 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the collected changes, unless they are incomplete or the job has changed meanwhile.
+    /// Stops buffering the table's binlog changes, and returns the buffer. Returns `None` if the
+    /// buffer is incomplete, or if the snapshot job changed in the meantime.
     fn close_window(&mut self, job: &Job) -> Option<Window> {
         let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
         let is_intact = tracker.undisturbed.take().is_some() && cx.jobs.job(self.name) == Some(job);
         log.window.take().filter(|window| is_intact && !window.is_void)
     }
 
-    /// Returns the `SnapshotMark` for the table's last row. In a first snapshot, this is `Last` if
-    /// all remaining tables are empty, and `LastOfTable` otherwise.
+    /// Chooses the marker for the table's final snapshot row. In the initial snapshot, it is `Last`
+    /// if no remaining table has rows, and `LastOfTable` otherwise. Later snapshots use
+    /// `Incremental`.
     async fn last_mark(&mut self, job: &Job) -> Result<SnapshotMark> {
         if !job.is_first {
             return Ok(SnapshotMark::Incremental);

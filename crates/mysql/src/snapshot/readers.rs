@@ -1,7 +1,7 @@
-//! Runs the queries of one snapshot step, on up to `snapshot.max.threads` connections.
+//! Reads consecutive chunks of a table in parallel, on up to `snapshot.max.threads` connections.
 //!
-//! A query on the key alone finds where each chunk ends, so that the next chunk can be read at the
-//! same time. The chunks are joined and delivered as one, after the same window of changes.
+//! A query on the key columns finds where each chunk ends, so that the next chunk can start at
+//! once. The results are concatenated and delivered as one chunk.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::client::Endpoint;
 use crate::error::connection;
 use crate::schema::Layout;
 
-/// The time without use after which the further connections are closed.
+/// The idle time after which the extra snapshot connections are closed.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// The queries that read the chunks of one table.
@@ -27,7 +27,8 @@ pub(super) struct ChunkQuery {
     pub(super) layout: Arc<Layout>,
     /// The query for all rows of the snapshot.
     pub(super) rows: String,
-    /// The same query with `NULL` in place of each column outside the key.
+    /// The query that finds chunk boundaries. It selects the key columns, and `NULL` for all
+    /// others.
     pub(super) keys: String,
     /// The greatest number of rows in a chunk.
     pub(super) limit: usize,
@@ -36,7 +37,8 @@ pub(super) struct ChunkQuery {
 /// The result of one chunk's query.
 struct Part {
     fetched: Fetched,
-    /// Whether the rows end at the key after which the next chunk began.
+    /// Whether this chunk's last row has the key after which the next chunk starts, so that no rows
+    /// are missing between them.
     is_joined: bool,
 }
 
@@ -58,7 +60,8 @@ impl Readers {
         }
     }
 
-    /// Reads the rows after the key `after`: one chunk for each thread.
+    /// Reads the rows that follow the key `after`, as consecutive chunks in parallel, one for each
+    /// connection.
     pub(super) async fn fetch(
         &mut self,
         catalog: &mut Catalog,
@@ -98,7 +101,8 @@ impl Readers {
         Ok(fetched)
     }
 
-    /// Returns a further connection. If the server refuses one, the task continues with one thread.
+    /// Returns an idle snapshot connection, or opens a new one. If the server refuses, returns
+    /// `None` and disables parallel reads.
     async fn take(&mut self, endpoint: &Endpoint) -> Option<Connection> {
         if let Some(reader) = self.idle.pop() {
             return Some(reader);
@@ -116,7 +120,8 @@ impl Readers {
 }
 
 impl ChunkQuery {
-    /// Returns the last key of the chunk after the key `after`, or `None` if the table ends sooner.
+    /// Finds the last key of the chunk that starts after the key `after`. Returns `None` if less
+    /// than a full chunk of rows remains.
     async fn end_of_chunk(
         &self,
         session: &mut Connection,

@@ -17,8 +17,8 @@ use crate::source::MySqlSource;
 use crate::tracking::{Job, Tracker};
 
 impl Step<'_> {
-    /// Reads a chunk a second time, and returns true if all its `rows` still exist and refer to the
-    /// same parent rows. No action up to the stream's position has then changed them.
+    /// Reads a snapshot chunk again, and returns true if all `rows` still exist with the same
+    /// foreign key values. This shows that no unlogged cascade has changed them.
     pub(super) async fn has_same_parents(
         &mut self,
         layout: &Arc<Layout>,

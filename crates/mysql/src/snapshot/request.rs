@@ -9,7 +9,8 @@ use crate::error::Result;
 use crate::name::TableName;
 use crate::settings::Settings;
 
-/// Returns the requested tables, after a trial read of each.
+/// Resolves the table names in a snapshot request to captured tables, and checks that each can be
+/// read.
 pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
     let mut session = settings.login.connect().await?;
     let folds_case = Variables::read(&mut session).await?.folds_case();

@@ -10,7 +10,8 @@ use crate::tracking::awaits_parent;
 /// The number of rows in a table's first chunk, when the row size is not known yet.
 const FIRST_CHUNK_ROWS: usize = 256;
 
-/// The number of failed attempts after which a table without a key is briefly locked.
+/// The number of failed snapshot attempts after which the connector briefly locks a table that has
+/// no usable key.
 const ATTEMPTS_WITHOUT_LOCK: u32 = 3;
 
 /// The pause before the snapshot of a locked table is tried again.
@@ -24,7 +25,8 @@ pub(crate) struct Reading {
     pub(super) failures: u32,
     /// The greatest number of rows in the next chunk.
     pub(super) limit: usize,
-    /// Whether the stream has caught up and the definition was checked since the last failure.
+    /// Whether the table's definition has been compared with the data dictionary since the last
+    /// failed attempt.
     pub(super) is_checked: bool,
     not_before: Instant,
 }
@@ -39,7 +41,8 @@ impl Reading {
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     reading: Option<Reading>,
-    /// The tables that wait for all others, because they change too often to be read now.
+    /// The tables whose snapshots are postponed until all others finish, because concurrent writes
+    /// made repeated attempts fail.
     deferred: BTreeSet<TableName>,
     /// The tables that another session has locked, each with the time of its next attempt.
     locked: BTreeMap<TableName, Instant>,
@@ -65,7 +68,8 @@ impl Schedule {
         (!waits).then(|| name.clone())
     }
 
-    /// Returns the state of a table's snapshot, if it is the one that ran last.
+    /// Returns the in-memory state of the snapshot in progress, or `None` if that snapshot is not
+    /// of the table `name`.
     pub(super) fn current(&self, name: &TableName) -> Option<&Reading> {
         self.reading.as_ref().filter(|reading| reading.name == *name)
     }
@@ -83,9 +87,10 @@ impl Schedule {
         })
     }
 
-    /// Counts a failed snapshot attempt, and delays the next attempt. If a table that is read in
-    /// one query still fails with a table lock, its snapshot is deferred until after the other
-    /// tables.
+    /// Counts a failed snapshot attempt, and delays the next with exponential backoff.
+    ///
+    /// If the table is read in a single query (`is_read_whole`) and keeps failing, it is postponed
+    /// until after the other tables.
     pub(super) fn retry_later(&mut self, name: &TableName, is_read_whole: bool) {
         let reading = self.select(name);
         (reading.failures, reading.is_checked) = (reading.failures.saturating_add(1), false);
@@ -95,14 +100,16 @@ impl Schedule {
         }
     }
 
-    /// Lets the other tables go first, because another session has locked this one.
+    /// Postpones the snapshot of a table that another session has locked, so that other tables are
+    /// read in the meantime.
     pub(super) fn wait_for_lock(&mut self, name: &TableName) {
         // Many locked tables must not take up all of the task's time.
         let factor = 1 + u32::try_from(self.locked.len() / 8).unwrap_or(0);
         self.locked.insert(name.clone(), Instant::now() + LOCK_PAUSE * factor);
     }
 
-    /// Forgets that a table is locked. Returns true if it was.
+    /// Removes `name` from the tables that are waiting for a lock. Returns true if it was among
+    /// them.
     pub(super) fn take_locked(&mut self, name: &TableName) -> bool {
         self.locked.remove(name).is_some()
     }
@@ -115,7 +122,7 @@ impl Schedule {
         })
     }
 
-    /// Returns the reason that a table's job makes no progress, for the status.
+    /// Returns a status message if the table's snapshot has been retried more than twice in a row.
     pub(crate) fn obstacle(&self, name: &TableName) -> Option<String> {
         let failures = self.current(name)?.failures;
         (failures > 2).then(|| format!("repeated {failures} times because the table changed"))

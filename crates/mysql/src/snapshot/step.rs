@@ -82,7 +82,8 @@ impl Step<'_> {
         Ok(false)
     }
 
-    /// Returns true if another session still has the lock that ended the table's last query.
+    /// Returns true if the table's last snapshot query failed on a lock, and the table is still
+    /// locked.
     async fn is_still_locked(&mut self) -> Result<bool> {
         let MySqlSource { schedule, tracker, .. } = &mut *self.source;
         if !schedule.take_locked(self.name) {
@@ -108,8 +109,10 @@ impl Step<'_> {
         Ok(cx.state.tables().get(self.name) != before.as_ref())
     }
 
-    /// Handles a failed snapshot query. A query fails if the table was altered after the stream's
-    /// position, or without being logged.
+    /// Handles a failed snapshot query by retrying, ending the job or returning the error.
+    ///
+    /// The table's definition is checked first, because the cause may be DDL that the connector has
+    /// not read yet or that was not logged.
     async fn failed(&mut self, error: ClientError) -> Result<()> {
         let ClientError::Server(number, _) = error else { return Err(error.into()) };
         let (name, error) = (self.name, ConnectorError::from(error));

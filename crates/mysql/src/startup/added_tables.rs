@@ -1,8 +1,9 @@
-//! Reads the tables that are added to the capture after `snapshot.mode=initial_only` has finished.
+//! Snapshots the tables that are added to the configuration after `snapshot.mode=initial_only` has
+//! finished.
 //!
-//! The binary log since the stored offset may be purged, and its changes are not wanted. So the task
-//! skips to the end of the log, and ignores the finished tables. If the mode later reads changes,
-//! those tables have missed some, and are read again.
+//! That mode needs no changes from the binary log, which may have been purged since. The task
+//! therefore skips to the end of the log, and ignores the tables that it has already read. If the
+//! mode is later changed to one that streams changes, those tables are read again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use crate::offset::Offset;
 use crate::settings::Settings;
 use crate::source::Context;
 
-/// Returns true if the lists match a table that has not been read. If the server cannot be asked,
-/// that is assumed only after a change of the lists.
+/// Returns true if the configuration selects a table that has no snapshot yet. If the server cannot
+/// be queried, returns true only if the table selection settings have changed.
 pub(crate) async fn has_added_tables(cx: &mut Context) -> bool {
     let settings = Arc::clone(&cx.settings);
     let listed = matching_tables(&settings).await;
@@ -41,7 +42,8 @@ pub(super) async fn is_finished(cx: &mut Context, stored: &Offset) -> bool {
         && cx.jobs.is_idle()
 }
 
-/// Records that the stored tables are finished, because the task skips their changes.
+/// Marks all known tables as finished under `snapshot.mode=initial_only`, so that only newly added
+/// tables get a snapshot.
 pub(super) fn finish_stored_tables(cx: &mut Context) {
     let stored: Vec<TableName> = cx.state.tables().keys().cloned().collect();
     let header = &mut cx.state.header_mut().own;
@@ -50,8 +52,8 @@ pub(super) fn finish_stored_tables(cx: &mut Context) {
     header.fingerprint.clear();
 }
 
-/// Leaves the finished tables out of the capture, unless the snapshot mode reads changes. In that
-/// case they count as new tables.
+/// Excludes from capture the tables that `snapshot.mode=initial_only` has already read. If the mode
+/// has since changed to one that streams changes, they are treated as new tables instead.
 pub(super) fn ignore_finished_tables(cx: &mut Context) {
     let mut finished: BTreeSet<TableName> = cx.state.header().own.finished.clone();
     if finished.is_empty() {

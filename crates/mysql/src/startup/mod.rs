@@ -125,8 +125,8 @@ async fn open_log(endpoint: &Endpoint, log: &ServerLog, stored: Option<&Offset>)
     open_at(&log.first_offset()).await
 }
 
-/// Replaces the remedy of a lost-state error. The connector need not start over, because it can
-/// resume reading the binary log without the state topic.
+/// If `error` reports that the state topic was lost, replaces its advice with MySQL-specific steps.
+/// This connector can resume from the binary log without that topic.
 fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
     if error.code != code::STATE {
         return error;

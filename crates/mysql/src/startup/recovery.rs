@@ -58,8 +58,8 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
     Ok(())
 }
 
-/// Advances a snapshot job's progress to `last`, the last record of its interrupted chunk that
-/// reached the trail. Returns true if that completes the table.
+/// Updates a snapshot job's progress after a crash interrupted a chunk. `last` is the chunk's last
+/// record that was written to the trail. Returns true if the table's snapshot is complete.
 fn continue_after(
     job: &mut Job,
     intent: Intent,

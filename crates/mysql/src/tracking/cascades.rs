@@ -1,4 +1,5 @@
-//! Lists for consumers the unlogged foreign key actions that a table's changes can cause.
+//! Lists the cascading foreign keys that a change to a table can trigger. Consumers need the list
+//! because the server logs no row events for cascades.
 
 use highwater_connector::{Cascade, CascadeColumn};
 
@@ -7,7 +8,8 @@ use crate::name::TableName;
 use crate::schema::Definition;
 use crate::source::Context;
 
-/// Returns the ids and names of a key's columns, or nothing if one of them is hidden or unknown.
+/// Returns the id and name of each column in `names`. Returns an empty list if any of them is
+/// excluded, masked or unknown.
 fn delivered(table: &Definition, names: &[String]) -> Vec<CascadeColumn> {
     let column = |name: &String| {
         let column = table.visible().find(|own| own.name.to_lowercase() == name.to_lowercase())?;
@@ -21,8 +23,8 @@ fn stored<'a>(cx: &'a Context, name: &TableName) -> Option<&'a Definition> {
     cx.state.tables().get(name)?.definition()
 }
 
-/// Returns true if a table's snapshot should wait for the first snapshot of a table that it refers
-/// to. Until then, consumers lack the parent rows from which they would repeat an action.
+/// Returns true if the table's snapshot should wait for the first snapshot of a parent table.
+/// Consumers need the parent rows in order to reproduce cascading foreign key actions.
 pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
     let mut keys = stored(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
     !cx.shared().is_per_table
@@ -32,8 +34,8 @@ pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
 }
 
 impl Tracker {
-    /// Returns the foreign keys of captured tables that a change of the table `name` can reach,
-    /// directly or through each other.
+    /// Returns the cascading foreign keys that a change to the table `name` can trigger in captured
+    /// tables, including chains of cascades.
     pub(super) fn cascades(&self, cx: &Context, name: &TableName) -> Vec<Cascade> {
         let (mut cascades, mut parents, mut next) = (Vec::new(), vec![name], 0);
         while let Some(parent_name) = parents.get(next).copied() {

@@ -1,5 +1,5 @@
-//! Stores table definitions, and describes each new schema version to consumers before its first
-//! row (rules R4 and R9).
+//! Stores table definitions, and publishes each new schema version as a table description record
+//! before the first row that uses it (rules R4 and R9).
 
 use highwater_cdc::schema::{SchemaAction, SchemaChange, SchemaHistory};
 use highwater_cdc::source::NoRow;
@@ -16,21 +16,22 @@ use crate::output::{Ddl, Described, Open, Shape, SourceBlock, Table};
 use crate::schema::Definition;
 use crate::source::Context;
 
-/// A position that sorts after that of every description.
+/// A position string that sorts after every real position. It is used to select a table's newest
+/// schema version.
 const NEWEST: &str = "~~";
 
-/// A counter that prefixes the positions in table descriptions. Binary log positions start over
-/// after a reset or a switch to another server, so the counter is then incremented to make new
-/// descriptions sort after older ones.
+/// A counter that is prefixed to the binlog position of each schema version.
+///
+/// Binlog positions start over after a reset or a switch to another server. The counter is then
+/// incremented, so that new schema versions still sort after old ones.
 #[derive(Debug, Default)]
 pub(crate) struct Era(u32);
 
 impl Era {
-    /// Returns the `Era` (the counter that prefixes description positions) for the binary log that
-    /// ends at `end`.
+    /// Returns the counter to prefix to the positions of new schema versions.
     ///
-    /// The era comes from the newest description in `history`. It is incremented if the log was
-    /// reset or belongs to another server.
+    /// It is taken from the newest version in `history`, and incremented if the server changed or
+    /// its binary log was reset. `end` is the current end of the log.
     pub(crate) fn of(history: &SchemaHistory, end: &Location, is_other_server: bool) -> Self {
         let newest = history.tables().filter_map(|table| history.newest(table));
         let Some(newest) = newest.map(|table| table.from_position.clone()).max() else {
@@ -65,15 +66,15 @@ pub(crate) fn next_point(cx: &mut Context, location: &Location) -> String {
     point
 }
 
-/// Returns the schema change to report in a `ddl` record, if any. A table's first description is
-/// not reported, because its rows or snapshot already imply that it exists.
+/// Returns the schema change to report in a `ddl` record, if any. A table's first schema version is
+/// not reported as a change.
 fn announced(described: &Described) -> Option<&SchemaChange> {
     described.change.as_ref().filter(|change| !change.is_creation())
 }
 
 impl Tracker {
-    /// Applies the column exclusions and masks to `definition`, taking into account every table
-    /// description stored so far.
+    /// Applies the column exclusions and masks to `definition`. The full schema history is
+    /// consulted, so that renamed columns stay hidden.
     pub(crate) fn newest_shape<'a>(
         cx: &Context,
         name: &'a TableName,
@@ -106,8 +107,8 @@ impl Tracker {
         cx.state.set_table(name, known);
     }
 
-    /// Returns the table's schema version as of the next event of the transaction `open`, and
-    /// writes a table description if the version is new.
+    /// Returns the table's schema version at the current point in the transaction `open`. If the
+    /// version is new, also writes a table description record.
     pub(super) fn describe_in(
         &mut self,
         cx: &mut Context,
@@ -169,8 +170,10 @@ impl Tracker {
         Ok(described)
     }
 
-    /// Updates the table descriptions to match the stored definitions and the column exclusions and
-    /// masks. A table with hidden columns is described even if it has delivered no rows, so that
+    /// Publishes a new schema version for each table whose stored definition or column settings
+    /// have changed.
+    ///
+    /// A table with excluded or masked columns is published even before its first row, so that
     /// those columns stay hidden after a rename.
     pub(crate) fn describe_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         for (name, known) in cx.state.tables().clone() {
@@ -195,9 +198,11 @@ impl Tracker {
         Ok(())
     }
 
-    /// Marks a table as stale if a settings change has revealed a column that was excluded or
-    /// masked. The result must be stored before the tables are described, because a new description
-    /// no longer shows that the column was hidden.
+    /// Finds the tables in which a settings change has revealed an excluded or masked column, and
+    /// marks their delivered rows as out of date.
+    ///
+    /// Save the state before publishing new schema versions, because those no longer show that the
+    /// column was hidden.
     pub(super) async fn review_all(&mut self, cx: &mut Context, vantage: &Vantage) -> Result<()> {
         let location = &vantage.location;
         for (name, known) in cx.state.tables().clone() {
@@ -215,7 +220,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// Stops hiding the columns in `Definition::withheld` once no DDL of the table follows `start`.
+    /// Reveals the columns that were kept hidden after their exclusion or mask was removed
+    /// (`Definition::withheld`). Does nothing if the log has DDL for the table after `start`.
     pub(super) async fn release_withheld(
         &mut self,
         cx: &mut Context,
@@ -232,9 +238,11 @@ impl Tracker {
         Ok(())
     }
 
-    /// Returns true if `known` is the table's present definition, and no statement after `start` alters,
-    /// renames or drops the table. The dictionary alone cannot show that, because a later table or
-    /// column can have the same name.
+    /// Returns true if `known` is the table's current definition, and the binary log has no DDL for
+    /// the table after `start`.
+    ///
+    /// Comparing with the data dictionary is not enough, because a newer table or column can reuse
+    /// a name.
     async fn is_final(&mut self, name: &TableName, known: &Known, start: &Start) -> Result<bool> {
         let outlook = self.catalog.outlook(name, start).await?;
         Ok(outlook.is_some_and(|found| {
@@ -277,7 +285,7 @@ fn show_warnings(cx: &mut Context, name: &TableName, shape: &Shape<'_>) {
     }
 }
 
-/// Returns true if a change removes one column and adds another.
+/// Returns true if `change` removes a column and then adds one, which could be a rename.
 fn may_be_rename(change: &SchemaChange) -> bool {
     let mut actions = change.actions.iter();
     actions.any(|action| matches!(action, SchemaAction::ColumnRemoved { .. }))

@@ -1,4 +1,5 @@
-//! Follows the foreign keys whose actions change captured tables without row events.
+//! Tracks cascading foreign keys, which change rows of captured tables without row events in the
+//! binary log.
 
 use super::{Known, Tracker};
 use crate::binlog::statement::Effect;
@@ -7,8 +8,8 @@ use crate::name::TableName;
 use crate::source::Context;
 
 impl Tracker {
-    /// Updates [`Self::cascading`] for a definition that is about to be stored. Removes its foreign
-    /// keys if the server logs their actions.
+    /// Records in [`Self::cascading`] whether the table has cascading foreign keys. If the server
+    /// logs row events for cascades, the keys need no tracking and are removed from `known`.
     pub(super) fn note_foreign_keys(
         &mut self,
         cx: &mut Context,

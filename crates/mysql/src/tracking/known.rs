@@ -1,5 +1,5 @@
-//! The definition of a captured table at the stream's position, and its comparison with the
-//! dictionary. No I/O.
+//! The definition of a captured table at the connector's current binlog position, and its
+//! comparison with the data dictionary. Does no I/O.
 
 use highwater_connector::TableDescription;
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,17 @@ use crate::schema::{Column, Definition, Kind};
 /// log.
 pub(crate) const UNLOGGED: &str = "its definition changed without a logged statement";
 
-/// The connector's knowledge of a captured table's definition at the stream's position. The JSON is
-/// a stored format.
+/// A captured table's definition at the current binlog position, and how certain it is. It is saved
+/// as JSON in the state topic, so its serialized form must stay compatible.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Known {
     /// The table's exact definition at the current position in the binary log.
     Exact(Definition),
-    /// A definition whose column types or names may be inaccurate at the current binlog position.
-    /// It decodes rows whose table map has no names only if declarations determine their values.
+    /// A definition whose column names or types may be inaccurate at the current binlog position.
+    ///
+    /// If a table map event has no column names, this definition decodes its rows only if logged
+    /// DDL gave the column types.
     Later(Definition),
     /// The table's definition could not be read. Only state stored by release 0.2.0 has this
     /// variant.
@@ -29,7 +31,7 @@ pub enum Known {
     Sequence,
 }
 
-/// A table's definition after the comparison with the dictionary.
+/// The result of checking a table definition derived from logged DDL against the data dictionary.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) known: Known,
@@ -58,7 +60,8 @@ impl Known {
         }
     }
 
-    /// Returns the table's definition, which has no columns if it has never been read.
+    /// Returns the table's definition, or `None` for a sequence or an unknown table. The definition
+    /// has no columns if it could never be read.
     pub(crate) const fn definition(&self) -> Option<&Definition> {
         match self {
             Self::Exact(definition) | Self::Later(definition) => Some(definition),
@@ -71,7 +74,8 @@ impl Known {
         self.definition().filter(|definition| !definition.is_untraced)
     }
 
-    /// Gives ids to a table that release 0.2.0 stored. Returns `None` if it needs none.
+    /// Upgrades a definition stored by release 0.2.0 by assigning table and column ids. Returns
+    /// `None` if no upgrade is needed.
     pub(crate) fn identified(&self, prior: &Definition, origin: &str) -> Option<Self> {
         let definition = match self {
             Self::Exact(definition) if definition.id.is_none() => definition.clone(),
@@ -84,9 +88,9 @@ impl Known {
 
     /// Determines a table's definition at a position in the binary log.
     ///
-    /// `predicted` is the result of applying the logged DDL, if that was possible. It is checked
-    /// against the data dictionary entry in `outlook`. Without a prediction, ids are reused from
-    /// `prior`. New ids are derived from `origin`.
+    /// `predicted` is the definition derived from the logged DDL, if any. It is checked against the
+    /// data dictionary entry in `outlook`. Without a prediction, ids are reused from the earlier
+    /// definition `prior`. `origin` is the seed for new ids.
     pub(crate) fn settle(
         predicted: Option<Definition>,
         prior: &Definition,
@@ -120,7 +124,8 @@ impl Known {
         Settled { known: Self::of(found.adopt(prior, origin)), is_unproven: true }
     }
 
-    /// Returns true if the dictionary has this definition, apart from details that cannot affect rows.
+    /// Returns true if this definition matches `listed`, the table's entry in the data dictionary.
+    /// Differences that cannot affect rows are ignored.
     pub(crate) fn is_listed_as(&self, listed: &DictionaryLookup) -> bool {
         match (self, listed) {
             (Self::Exact(own), DictionaryLookup::Table(listed)) => {
@@ -138,8 +143,8 @@ impl Known {
         }
     }
 
-    /// Compares this stored definition with the data dictionary entry in `outlook`, allowing for
-    /// DDL logged between the stream's position and the dictionary lookup.
+    /// Detects unlogged schema changes by comparing this stored definition with the data dictionary
+    /// entry in `outlook`. Differences that later logged DDL explains are ignored.
     pub(crate) fn drift(&self, outlook: Option<&Outlook>, origin: &str) -> Drift {
         let (Some(own), Some(found)) = (self.definition(), outlook) else { return Drift::None };
         match found.current {
@@ -167,7 +172,8 @@ fn untraced(definition: Definition) -> Definition {
     Definition { is_untraced: true, ..definition.uncertain() }
 }
 
-/// Returns the names and ids of the columns that a description lists or hides.
+/// Rebuilds a partial table definition from a published table description. It has only the names
+/// and ids of the columns, including excluded and masked ones.
 pub(crate) fn described_columns(description: &TableDescription) -> Definition {
     let column = |id: &Option<String>, name: &str| Column {
         id: id.clone(),

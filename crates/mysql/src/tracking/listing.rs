@@ -1,5 +1,5 @@
-//! Compares the stored tables with the settings and the dictionary: at a start, before a snapshot,
-//! and for a barrier.
+//! Compares the stored table definitions with the settings and the data dictionary. This happens at
+//! startup, before a snapshot, and when a barrier is requested.
 
 use std::collections::BTreeSet;
 
@@ -26,14 +26,13 @@ const GONE: &str = "it was dropped or renamed without a statement that the conne
 pub(crate) struct Vantage {
     pub(crate) location: Location,
     pub(crate) start: Start,
-    /// Whether the connector has read to the end of the binary log. If so, no unread row event can
-    /// be older than an unlogged schema change.
+    /// Whether the connector has read to the end of the binary log. If so, all unread row events
+    /// were written after any schema change that the data dictionary shows.
     pub(crate) is_current: bool,
 }
 
 impl Vantage {
-    /// Returns the comparison position for a stream that has just reached the end of the binary log
-    /// at `location`.
+    /// Creates a `Vantage` at `location`, which must be the current end of the binary log.
     pub(crate) fn current(location: &Location) -> Self {
         Self {
             location: location.clone(),
@@ -51,16 +50,16 @@ impl Vantage {
 /// The way to handle a captured table that is not yet in the connector's stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Newcomer {
-    /// The connector is new or selects other tables, so the table gets its first snapshot.
+    /// The connector is new, or its table selection has changed. The table gets its first snapshot.
     First,
     /// The offset was imported, and consumers have the table's rows already.
     Imported,
-    /// The table appeared since the last listing. It gets a snapshot, unless the statement that
-    /// creates it may still be ahead in the stream.
+    /// The table is new on the server. It gets a snapshot, unless its `CREATE TABLE` may be in the
+    /// unread part of the binary log.
     Appeared,
 }
 
-/// The tables that signals can name.
+/// Resolves the table names in a signal, such as a snapshot request, against the captured tables.
 pub(crate) struct Captured<'a>(pub(crate) &'a Context);
 
 impl CapturedTables<TableName> for Captured<'_> {
@@ -70,8 +69,8 @@ impl CapturedTables<TableName> for Captured<'_> {
     }
 }
 
-/// Returns the table and column ids from the newest description under `name`. The result is empty
-/// if there is no description, or if that table has been dropped or renamed.
+/// Returns the table and column ids from the newest schema published under `name`. The result is
+/// empty if there is none, or if that table has been dropped or renamed.
 pub(super) fn described_table(cx: &Context, name: &TableName) -> Definition {
     let history = &cx.output.history;
     let newest = history.newest(&name.to_string()).filter(|newest| {
@@ -116,7 +115,8 @@ impl Tracker {
         self.review_all(cx, vantage).await
     }
 
-    /// Compares all tables with the dictionary, after the stream has caught up.
+    /// Compares all captured tables with the data dictionary, and publishes any schema changes. The
+    /// connector must have read to the end of the binary log.
     pub(crate) async fn check_all(&mut self, cx: &mut Context, location: &Location) -> Result<()> {
         self.list(cx, &Vantage::current(location), Newcomer::Appeared).await?;
         self.describe_all(cx, location)
@@ -221,7 +221,8 @@ impl Tracker {
         self.respond(cx, name, Stale::changed(cx, name, &vantage.location, reason).lenient())
     }
 
-    /// Compares a table with the dictionary.
+    /// Compares a table's stored definition with the data dictionary, and handles any change that
+    /// was not logged.
     pub(crate) async fn check(
         &mut self,
         cx: &mut Context,

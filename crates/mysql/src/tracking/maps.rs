@@ -1,4 +1,5 @@
-//! Finds the columns of the row events that follow a table map.
+//! Determines the column names and types of row events, from their table map event and the stored
+//! table definition.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -22,20 +23,23 @@ use crate::preflight;
 use crate::schema::{Definition, Layout};
 use crate::source::Context;
 
-/// The shortest time between two dictionary lookups for a table that the server keeps reopening.
+/// The minimum interval between data dictionary lookups for a table whose id in table map events
+/// keeps changing. The id changes whenever the server reopens the table.
 const RECHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// The reason reported for rows whose size is unknown because of MariaDB's old temporal format.
 pub(super) const OLD_FORMAT: &str = "it has a column in the old temporal format, and was altered or dropped before the column's precision was read";
 
-/// A captured table as one table map describes it.
+/// The information needed to deliver a captured table's row events, derived from one table map
+/// event.
 #[derive(Debug)]
 pub(crate) struct Mapped {
     pub(crate) name: TableName,
     pub(crate) rows: MappedRows,
-    /// The table version for the records, prepared when the first row is delivered.
+    /// The schema used to encode the table's records. It is initialized when the first row is
+    /// delivered.
     pub(crate) table: OnceLock<Table>,
-    /// The foreign keys with unlogged actions that the table's changes can reach.
+    /// The cascading foreign keys that a change to this table can trigger.
     pub(crate) cascades: Vec<highwater_connector::Cascade>,
 }
 
@@ -51,9 +55,10 @@ pub(crate) enum MappedRows {
 /// The reason that the columns of row events cannot be determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Obstacle {
-    /// The table changed again before its definition was read.
+    /// The table was altered again or dropped before the connector could look up its columns.
     LaterChange,
-    /// The table changed again, and only its definition has the size of an old temporal column.
+    /// The table has a date or time column in the old storage format, and was altered or dropped
+    /// before the connector could look up that column's size.
     OldFormat,
     /// The rows contradict the data dictionary.
     Mismatch,
@@ -61,14 +66,14 @@ pub(crate) enum Obstacle {
 
 struct Cached {
     mapped: Arc<Mapped>,
-    /// The table id from the table map event, kept only if the event is incomplete. An
-    /// unlogged `ALTER TABLE` changes this id, but may leave the rest of the event unchanged.
+    /// The table id from the table map event. Set only if the event lacks full column metadata,
+    /// because a new id may then be the only sign of an unlogged `ALTER TABLE`.
     number: Option<u64>,
     /// The time of the last data dictionary lookup that a changed table id caused.
     rechecked: Option<Instant>,
 }
 
-/// The captured tables, keyed by the bytes of their table maps.
+/// A cache of decoded table map events for captured tables, keyed by each event's bytes.
 #[derive(Default)]
 pub(super) struct Cache(HashMap<Box<[u8]>, Cached>);
 
@@ -93,7 +98,8 @@ struct Comparison {
 }
 
 impl Tracker {
-    /// Returns the table of a table map, or `None` if it is not captured.
+    /// Processes a table map event, and returns the information needed to decode the row events
+    /// that follow. Returns `None` if the table is not captured.
     pub(crate) async fn map(
         &mut self,
         cx: &mut Context,
@@ -185,7 +191,8 @@ impl Tracker {
         }
     }
 
-    /// Adds a table that is first seen in a row event, if the dictionary shows it to the user.
+    /// Starts tracking a table that first appears in a row event, and returns its definition.
+    /// Raises a warning instead if the user cannot see the table in the data dictionary.
     fn discover(
         &mut self,
         cx: &mut Context,

@@ -39,18 +39,20 @@ pub(crate) struct Tracker {
     pub(crate) catalog: Catalog,
     era: Era,
     maps: maps::Cache,
-    /// The work tables of online schema changes that exist and are not captured.
+    /// The temporary tables of online schema change tools, such as gh-ost, that currently exist and
+    /// are skipped.
     work_tables: BTreeSet<TableName>,
     /// The captured tables whose rows a foreign key can change without row events.
     pub(crate) cascading: BTreeSet<TableName>,
-    /// The captured tables whose creation was read in this run, and that have since been dropped.
+    /// The captured tables that were already dropped by the time the connector read their `CREATE
+    /// TABLE` statement.
     short_lived: BTreeSet<TableName>,
     /// The names of the temporary tables that sessions in statement format have created.
     temporary: BTreeSet<TableName>,
     /// The warnings about past events, oldest first.
     notices: VecDeque<stale::Notice>,
-    /// The table whose snapshot chunk is being read. It is cleared if the table changes other than
-    /// by row events.
+    /// The table whose snapshot chunk is being read. Reset to `None` if DDL or an unlogged change
+    /// affects that table, which invalidates the chunk.
     pub(crate) undisturbed: Option<TableName>,
     /// Whether DDL was seen in a captured database. The monitor then runs its next preflight check
     /// early.
@@ -82,8 +84,8 @@ impl Tracker {
         }
     }
 
-    /// Records `name` for the task's status if the table is skipped as a work table of an online
-    /// schema change.
+    /// Remembers `name` for a status warning if the table is skipped because an online schema
+    /// change tool, such as gh-ost, created it.
     fn note_work_table(&mut self, cx: &Context, name: &TableName) {
         self.work_tables.extend(cx.settings.filter.is_left_out(name).then(|| name.clone()));
     }

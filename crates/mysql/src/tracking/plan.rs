@@ -5,11 +5,11 @@ use crate::binlog::statement::{Alteration, Effect};
 use crate::name::TableName;
 use crate::schema::Definition;
 
-/// The object that a table name refers to after a statement, if any.
+/// The outcome of a DDL statement for one table name, such as created, dropped or renamed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
-    /// The name refers to an existing table. The field is that table's name before the statement,
-    /// which is the same unless it was renamed.
+    /// After the statement, the name refers to a table that already existed. The field is that
+    /// table's previous name, which differs only after a rename.
     Was(TableName),
     /// The name refers to a newly created table. `has_columns` is false if the statement does not
     /// list the columns.
@@ -21,7 +21,7 @@ pub(crate) enum Fate {
     RenamedAway,
 }
 
-/// The combined effects of one statement on a name.
+/// The combined effects of one DDL statement on one table name.
 #[derive(Clone, Debug)]
 pub(crate) struct TableChange {
     pub(crate) name: TableName,
@@ -38,7 +38,8 @@ pub(crate) struct TableChange {
 pub(crate) struct Plan(pub(crate) Vec<TableChange>);
 
 impl Plan {
-    /// Adds the next effect. `existing` lists the tables that are known to exist.
+    /// Adds one effect of the statement, on the table `name`, to this plan. `existing` lists the
+    /// tables that are known to exist.
     pub(crate) fn add<'a>(
         &mut self,
         name: TableName,
@@ -71,7 +72,7 @@ impl Plan {
         }
     }
 
-    /// Returns the new name of the table that had this name.
+    /// Returns the name, after the statement, of the table that was called `name` before it.
     pub(crate) fn successor(&self, name: &TableName) -> Option<&TableName> {
         let change = self.0.iter().find(|change| change.source() == Some(name));
         change.map(|change| &change.name)
@@ -112,8 +113,8 @@ impl TableChange {
         matches!(self.fate, Fate::Dropped | Fate::RenamedAway)
     }
 
-    /// Returns the reason to report when this name now refers to a different table than the one
-    /// whose rows consumers hold.
+    /// Returns the text that tells the operator why this name now refers to a different table: it
+    /// was recreated, or another table was renamed to it.
     pub(crate) const fn replacement_reason(&self) -> &'static str {
         match self.fate {
             Fate::Created { .. } => "it was created again",
@@ -133,7 +134,7 @@ impl TableChange {
         }
     }
 
-    /// Returns the reason that the statement makes an existing table's already delivered rows wrong
+    /// Explains why rows already delivered to consumers are out of date after this DDL statement
     /// (rule R7). Returns `None` if the rows are still correct.
     pub(crate) fn stale_reason(
         &self,

@@ -22,20 +22,21 @@ use crate::source::Context;
 /// The time for which the status shows a warning about a past event.
 const NOTICE_DURATION: Duration = Duration::from_hours(1);
 
-/// A warning that expires.
+/// A status warning about a past event, which is cleared after a fixed time.
 pub(super) struct Notice {
     pub(super) code: &'static str,
     pub(super) subject: String,
     pub(super) until: Instant,
 }
 
-/// A report that the rows which consumers hold for a table no longer match the source, and the way
-/// to handle that.
+/// A finding that the rows already delivered for a table no longer match the source. It includes
+/// the action to take: a new snapshot, a warning or an error.
 pub(super) struct Stale {
     pub(super) code: &'static str,
-    /// The cause, for the snapshot report.
+    /// The reason that the delivered rows are out of date. It is shown as the reason for the new
+    /// snapshot.
     pub(super) reason: String,
-    /// The whole message, with the table's name.
+    /// The full text of the warning or error, including the table's name.
     pub(super) what: String,
     pub(super) handling: ChangeHandling,
 }
@@ -84,7 +85,7 @@ impl Stale {
     }
 }
 
-/// Returns true if the table's first snapshot has not begun, so that its changes are left out.
+/// Returns true if the table's changes are skipped because its first snapshot has not started yet.
 pub(super) fn is_withheld(cx: &Context, name: &TableName) -> bool {
     cx.jobs.job(name).is_some_and(|job| job.cursor.reach == Reach::Nothing)
 }
@@ -129,7 +130,8 @@ pub(crate) fn end_jobs(cx: &mut Context, name: &TableName) {
 }
 
 impl Tracker {
-    /// Applies the configured handling to a stale table.
+    /// Handles a table whose delivered rows are out of date. Depending on `stale.handling`, queues
+    /// a new snapshot, raises a warning or returns an error.
     pub(super) fn respond(
         &mut self,
         cx: &mut Context,
@@ -148,8 +150,10 @@ impl Tracker {
         Ok(())
     }
 
-    /// Skips changes that cannot be delivered and treats their table as stale. On a trail, writes a
-    /// gap record in their place, once per table and transaction (rule R5).
+    /// Skips changes that cannot be delivered, and marks the table's delivered rows as out of date.
+    ///
+    /// If the output is a trail, a gap record reports the skipped changes, once per table and
+    /// transaction (rule R5).
     pub(super) fn leave_out(
         &mut self,
         cx: &mut Context,
@@ -180,9 +184,10 @@ impl Tracker {
         open.emit(cx, &table, op, event, 0)
     }
 
-    /// Removes the state for a table name after its table was dropped or renamed. `stale`
-    /// determines how to handle the rows that consumers hold under the name, and is `None` if those
-    /// rows need no removal.
+    /// Stops tracking `name` after its table was dropped or renamed.
+    ///
+    /// `stale` specifies how to handle the rows already delivered under that name. Pass `None` if
+    /// they need no handling.
     pub(super) fn vacate(
         &mut self,
         cx: &mut Context,
@@ -210,7 +215,7 @@ impl Tracker {
         Ok(())
     }
 
-    /// Raises a warning that expires.
+    /// Raises a status warning that is cleared after `NOTICE_DURATION`.
     pub(super) fn notice(
         &mut self,
         cx: &mut Context,

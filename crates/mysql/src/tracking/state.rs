@@ -1,4 +1,5 @@
-//! MySQL's fields in the state topic (rule P9). Their JSON is a stored format.
+//! The MySQL-specific data in the connector's state topic (rule P9). These types are saved as JSON,
+//! so their serialized form must stay compatible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +16,21 @@ pub struct Header {
     /// The fingerprint of the settings that were in effect when the captured tables were last
     /// listed.
     pub(crate) fingerprint: String,
-    /// A counter of the record positions allocated between transactions, for example to snapshot
-    /// chunks. It keeps positions at the same binlog location distinct.
+    /// A sequence number for records written between transactions, such as snapshot chunks. It
+    /// gives them distinct positions even if the binlog position is unchanged.
     pub(crate) steps: u64,
     /// Tables with excluded or masked columns that were renamed to a name that is not captured.
     /// They keep their ids, so that the columns stay hidden if the table is captured again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) departed: BTreeMap<String, Definition>,
-    /// The tables that `snapshot.mode=initial_only` had read before it skipped to the end of the
-    /// log, in order to read an added table. Their later changes were not delivered.
+    /// The tables whose snapshot `snapshot.mode=initial_only` had completed before more tables were
+    /// added. Their later changes were skipped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) finished: BTreeSet<TableName>,
 }
 
-/// The range of a table's keys whose changes are delivered. Rows with other keys are left for the
-/// first snapshot to read.
+/// The range of primary keys for which a table's binlog changes are delivered. Changes to other
+/// keys are skipped, because the first snapshot has yet to read those rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reach {
@@ -46,11 +47,13 @@ pub(crate) struct Intent {
     /// The position that the chunk's records carry.
     pub(crate) point: String,
     pub(crate) generation: Generation,
-    /// The keys whose changes were delivered before this chunk.
+    /// The range of keys whose binlog changes were being delivered before this chunk. It is
+    /// restored if none of the chunk's records were written.
     pub(crate) reach: Reach,
 }
 
-/// The position and the generation of a snapshot's first record. It is stored as a pair.
+/// The source position and generation number at which a snapshot wrote its first record. Serialized
+/// as a two-element array.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(from = "(String, Generation)", into = "(String, Generation)")]
 pub(crate) struct Began {
@@ -79,21 +82,21 @@ pub struct Cursor {
     /// Whether rows were delivered before this snapshot, so that the topic may hold keys that no
     /// longer exist in the table.
     pub(crate) is_repeat: bool,
-    /// Whether this job is a first snapshot, but consumers already received rows under the table's
-    /// name before the job was queued.
+    /// Whether this is a first snapshot of a table whose name was used before, so that consumers
+    /// may still hold rows under that name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_returning: bool,
     pub(crate) began: Option<Began>,
     /// The key of the last row that is delivered.
     pub(crate) frontier: Option<Vec<String>>,
-    /// The stored bytes of the text columns of `frontier`, in hexadecimal. Other columns have an
-    /// empty string. The list is empty if the bytes are not known.
+    /// The raw bytes, in hexadecimal, of each text column in the key `frontier`. Other columns have
+    /// an empty string. The list is empty if the bytes are unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) frontier_bytes: Vec<String>,
     pub(crate) reach: Reach,
     pub(crate) intent: Option<Intent>,
-    /// Whether all rows are delivered, so that only the tombstones of vanished keys remain to be
-    /// written.
+    /// Whether the snapshot has delivered all rows. Only the tombstones for deleted keys may remain
+    /// to be written.
     pub(crate) is_read: bool,
 }
 
@@ -103,8 +106,8 @@ impl source::Cursor for Cursor {
     }
 }
 
-/// Makes a snapshot start over. Changes of keys that consumers may already have continue to be
-/// delivered.
+/// Resets a snapshot job so that it reads the table from the beginning. If the job had already
+/// started, all binlog changes to the table are delivered from now on.
 pub(crate) fn restart(job: &mut Job) {
     let Cursor { is_repeat, is_returning, .. } = job.cursor;
     let reach = if job.cursor.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
@@ -112,8 +115,10 @@ pub(crate) fn restart(job: &mut Job) {
     (job.rows, job.cursor) = (0, Cursor { is_repeat, is_returning, reach, ..Cursor::default() });
 }
 
-/// Returns the properties of a snapshot job that determine how consumers are told to remove rows
-/// that are missing from the snapshot.
+/// Summarizes a snapshot job: whether it is filtered, whether it repeats an earlier snapshot, and
+/// whether the table has a key.
+///
+/// These facts determine how consumers are told to remove rows that no longer exist.
 pub(crate) fn table_read(job: &Job, settings: &SourceSettings, has_key: bool) -> TableRead {
     // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
     let has_rows =

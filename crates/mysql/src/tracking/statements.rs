@@ -1,4 +1,5 @@
-//! Follows logged statements: DDL, and writes that were logged as text.
+//! Processes the SQL statements in the binary log: DDL, and writes that used statement-based
+//! logging.
 
 use highwater_cdc::Op;
 use highwater_cdc::schema::{SchemaChange, new_id};
@@ -34,10 +35,11 @@ struct Statement<'a> {
 #[derive(Default)]
 struct Predecessor {
     known: Option<Known>,
-    /// The table's snapshot jobs, if it was renamed and consumers track it by id, so that the jobs
-    /// move to its new name.
+    /// The snapshot jobs to move to the table's new name. Set only if the table was renamed and
+    /// consumers identify tables by id.
     jobs: Option<TableJobs<Cursor>>,
-    /// Whether to tell consumers that the table which previously had the target name was dropped.
+    /// Whether the statement replaces another table of the same name, which must be reported to
+    /// consumers as dropped.
     ends_occupant: bool,
 }
 
@@ -100,10 +102,11 @@ impl Tracker {
         }
     }
 
-    /// Applies a DDL change after which a table or sequence exists under a captured name.
+    /// Processes a DDL statement that creates, alters or renames a table or sequence, if the
+    /// resulting name is captured.
     ///
-    /// Stores the new definition and writes the statement's records. If the change invalidates rows
-    /// that were already delivered, the table is handled as stale.
+    /// Stores the new definition and writes the statement's records. If rows that were already
+    /// delivered are now out of date, the table is handled as stale.
     async fn follow(
         &mut self,
         cx: &mut Context,
@@ -199,8 +202,11 @@ impl Tracker {
         Ok(Known::settle(predicted, &prior, outlook.as_ref(), &origin))
     }
 
-    /// Derives the definition of a table that was created at `at`, and has since been altered or
-    /// dropped. The statement may leave details to the database's defaults or to another table.
+    /// Derives a table's definition from its `CREATE TABLE` statement at position `at`, for a table
+    /// that has since been altered or dropped.
+    ///
+    /// Looks up the database's default character set, or the table named by `LIKE`, if the
+    /// statement depends on them.
     async fn predict_created(
         &mut self,
         cx: &mut Context,
@@ -316,9 +322,10 @@ impl Tracker {
         self.vacate(cx, name, Some(stale))
     }
 
-    /// Writes a final description that marks a table as dropped, and returns the schema change.
-    /// Returns `None` if the table was never described. `is_rebuilt` is true if an online schema
-    /// change has replaced the table.
+    /// Publishes a final schema version that marks the table as dropped, and returns that change.
+    /// Returns `None` if no schema was ever published for the table.
+    ///
+    /// `is_rebuilt` is true if an online schema change has replaced the table.
     fn describe_drop(
         &self,
         cx: &mut Context,
@@ -353,8 +360,10 @@ const fn has_hidden_columns(description: &TableDescription) -> bool {
     !description.identity.hidden.is_empty()
 }
 
-/// Looks up the state that the table in `change` had before the statement. If the table was renamed
-/// and consumers track it by id, also removes its snapshot jobs from the old name and returns them.
+/// Returns the state that a table had before the DDL statement `change`.
+///
+/// If the table was renamed and consumers identify tables by id, its snapshot jobs are moved into
+/// the result.
 fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecessor {
     let (follows_ids, filter) = (cx.shared().follows_ids, &cx.settings.filter);
     let Some(source) = change.source() else {
@@ -378,8 +387,8 @@ fn predecessor(cx: &mut Context, plan: &Plan, change: &TableChange) -> Predecess
     }
 }
 
-/// Updates `Header::departed` for a change to a table name that is not captured. Only tables that
-/// have had excluded or masked columns are tracked there.
+/// Tracks a table with excluded or masked columns while it has a name that is not captured. Its
+/// definition is kept in `Header::departed`, so that the columns stay hidden if it is renamed back.
 fn follow_departed(
     cx: &mut Context,
     plan: &Plan,

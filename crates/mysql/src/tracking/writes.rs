@@ -17,7 +17,8 @@ use crate::source::Context;
 /// The greatest number of temporary tables whose names are remembered.
 const MAX_TEMPORARY: usize = 10_000;
 
-/// The reason reported for a write by a session that logs statements.
+/// The reason shown to the operator when a write was logged as an SQL statement because of the
+/// session's `binlog_format`.
 pub(super) const SESSION_FORMAT: &str =
     "a session with binlog_format=STATEMENT or MIXED wrote to it";
 
@@ -25,7 +26,8 @@ const VERSIONING: &str =
     "MariaDB logs a write as a statement if a table has transaction-precise system versioning";
 
 impl Tracker {
-    /// Remembers the name of a temporary table, so that a write to it is not taken for one to a view.
+    /// Remembers the name of a temporary table, so that a later write to this unknown name is not
+    /// mistaken for a write to a view.
     pub(super) fn note_temporary(&mut self, name: TableName) {
         if self.temporary.len() >= MAX_TEMPORARY {
             self.temporary.pop_first();
@@ -33,7 +35,8 @@ impl Tracker {
         self.temporary.insert(name);
     }
 
-    /// Treats the captured tables that a statement may have changed as stale.
+    /// Handles a write that was logged as SQL text instead of row events. Each captured table that
+    /// it may have changed is reported as out of date.
     pub(super) fn follow_writes(
         &mut self,
         cx: &mut Context,

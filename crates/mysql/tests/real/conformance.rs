@@ -1,4 +1,5 @@
-//! The source conformance suite, with and without names in the table maps.
+//! Runs the shared source conformance tests, with and without column names in the binary log's
+//! table map events.
 
 // suite: part=conformance
 

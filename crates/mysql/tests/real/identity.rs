@@ -18,7 +18,8 @@ const TABLE: &str =
     "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT); INSERT INTO t VALUES (1, 2, 3)";
 const FOLLOW: (&str, &str) = (FOLLOW_IDS_KEY, "true");
 
-/// Runs statements while the task is stopped, so that the dictionary shows only their end result.
+/// Stops the task and runs `statements`. When the task resumes, the data dictionary shows only
+/// their final result.
 async fn during_a_stop(pipeline: &mut Pipeline, statements: &str) {
     pipeline.stop();
     pipeline.db.run(statements);
@@ -378,7 +379,8 @@ struct Copy {
     rows: BTreeMap<String, BTreeMap<String, Value>>,
 }
 
-/// Replays the trail by ids, and returns the lines of each table in the form of the `mysql` client.
+/// Rebuilds each table from the trail's records, using only table and column ids. Returns the rows
+/// formatted as the `mysql` client prints them.
 fn copies(pipeline: &Pipeline) -> BTreeMap<String, Vec<String>> {
     let (described, mut tables) = (descriptions(pipeline), BTreeMap::<String, Copy>::new());
     for event in pipeline.events() {

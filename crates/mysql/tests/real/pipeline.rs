@@ -21,7 +21,7 @@ use serde_json::Value;
 pub(crate) struct Log {
     pub(crate) records: Vec<SourceRecord>,
     pub(crate) offset: Option<SourceOffset>,
-    /// The number of records at the last call of `store`, with its offset.
+    /// The record count and the source offset at the last call of `store`.
     stored: (usize, Option<SourceOffset>),
     generation: u64,
     signals: Vec<OwnRecord>,
@@ -144,13 +144,15 @@ impl Pipeline {
         MySqlConnector::default().examine(&self.config(), Some(&self.offset())).await.unwrap()
     }
 
-    /// Stops the task. The offset covers all its records.
+    /// Stops the task cleanly, so that the stored offset includes every record written.
     pub(crate) fn stop(&mut self) {
         self.task = None;
     }
 
-    /// Simulates a crash: drops the task and some of the records since its last `store`. The offset
-    /// covers only some of the remaining records. `pick` returns a number up to its argument.
+    /// Simulates a crash, which loses some of the records written since the last `store` and may
+    /// leave the offset behind the rest.
+    ///
+    /// `pick(n)` chooses these cut points, and must return a number up to `n`.
     pub(crate) fn crash(&mut self, mut pick: impl FnMut(usize) -> usize) {
         self.stop();
         let mut log = self.store.0.lock().unwrap();
@@ -249,7 +251,8 @@ impl Pipeline {
         self.until(|it| place(it.offset()).is_some_and(|at| at >= end)).await
     }
 
-    /// Requests a barrier, and polls until the task has passed it.
+    /// Requests a barrier, a marker that follows all changes committed so far, and polls until the
+    /// task has reached it.
     pub(crate) async fn barrier(&mut self) {
         self.poll().await.unwrap();
         assert!(self.task.as_mut().unwrap().request_barrier());
@@ -305,7 +308,8 @@ impl Pipeline {
         log.records.iter().filter_map(event).collect()
     }
 
-    /// Returns each event that is not a snapshot mark as `op table image`.
+    /// Formats each change event as a line with its operation, table and row. Snapshot begin and
+    /// end markers are omitted.
     pub(crate) fn changes(&self) -> Vec<String> {
         let shown = |it: &Value| {
             let image = [&it["after"], &it["before"]]

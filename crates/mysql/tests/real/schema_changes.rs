@@ -1,4 +1,5 @@
-//! DDL never stops the stream, and never puts a value under another column's name.
+//! Tests that DDL never stops replication, and never causes a value to be delivered under the wrong
+//! column name.
 
 use highwater_mysql::code;
 use highwater_testkit::mysql::Server;

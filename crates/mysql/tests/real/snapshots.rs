@@ -11,7 +11,8 @@ use crate::pipeline::{Pipeline, numbers};
 const CHUNK: &str = "incremental.snapshot.chunk.size";
 const THREADS: &str = "snapshot.max.threads";
 
-/// Takes a first snapshot while three sessions insert, and checks that each row comes once.
+/// Takes a first snapshot while three sessions insert rows, and checks that each row is delivered
+/// exactly once.
 pub(crate) async fn each_row_is_read_or_inserted(server: &Server, key: &str) {
     read_while_inserting(server, key, "1").await;
 }

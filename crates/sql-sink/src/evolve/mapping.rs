@@ -9,18 +9,20 @@ use crate::record::{Partition, Shape, ShapeColumn, TableName};
 use crate::sql::{Column, Marker, Table};
 use crate::types::{Engine, SqlType};
 
-/// The sink's record of which target table and columns hold one source table. That target table is
-/// called the source table's copy. The record is stored in the target, under the source table's id.
+/// A record of which target table and columns store the data of one source table. The sink keeps it
+/// in the target database, keyed by the source table's id.
+///
+/// Function names call that target table the source table's "copy".
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Mapping {
     pub(crate) id: String,
     /// The current name of the target table.
     pub(crate) table: TableName,
-    /// The target table name that is derived from the source table's name.
+    /// The name that the target table should have, derived from the source table's name.
     ///
-    /// `table` differs from this name while the target table has a placeholder name (see
-    /// `set_aside`), or if somebody renamed the target table before the sink did.
+    /// The actual name, `table`, differs while the table has a placeholder name (see `set_aside`),
+    /// or after a user has renamed the table.
     pub(crate) wanted: TableName,
     /// The source connector's `topic.prefix` and the source table's full name.
     pub(crate) origin: Option<(String, String)>,
@@ -31,26 +33,26 @@ pub(crate) struct Mapping {
     /// Whether the sink created the table, and so may drop it.
     pub(crate) is_created: bool,
     pub(crate) is_dropped: bool,
-    /// Whether this source table lacks a target table for its exclusive use. The sink then finds
-    /// the target table and its columns by name, not by id.
+    /// Whether the target table may also receive rows from other source tables. If so, the sink
+    /// finds the table and its columns by name, not by id.
     pub(crate) is_shared: bool,
-    /// Whether the source's partitions have target tables of their own.
+    /// Whether each partition of this source table is written to a separate target table.
     pub(crate) is_split: bool,
-    /// Whether rows have arrived under the name of this partitioned table instead of a partition's
-    /// name. If so, the table may have partitions that the sink does not know.
+    /// Whether change records have named this partitioned table instead of one of its partitions.
+    /// If so, the table may have partitions that the sink does not know.
     pub(crate) has_own_rows: bool,
     /// The partition details, if this source table is a partition whose rows are written to the
     /// target table of its partitioned table.
     pub(crate) member: Option<Member>,
     /// All columns of the target table, in its order.
     pub(crate) columns: Vec<MappedColumn>,
-    /// The ids of the key's columns, sorted.
+    /// The ids of the source table's key columns, sorted.
     pub(crate) key: Vec<String>,
-    /// The ids of the columns whose values are missing or wrong in the target until a snapshot
-    /// supplies them. If whole rows are missing, the list contains the table's id.
+    /// The ids of the columns whose values are missing or wrong in the target until the next
+    /// snapshot. If entire rows are missing, the list contains the table's id.
     pub(crate) unfilled: Vec<String>,
-    /// The names of the target columns that need no check for existing values before they are
-    /// assigned to a source column. The sink is adding these columns or has already checked them.
+    /// The names of target columns that are safe to assign to a new source column. The sink is
+    /// adding these columns itself, or has already checked them for existing values.
     #[serde(skip)]
     pub(crate) cleared: Vec<String>,
 }
@@ -58,8 +60,8 @@ pub(crate) struct Mapping {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) partition: Partition,
-    /// The partition's number in the order in which the sink first saw the partitions. If the
-    /// bounds of two partitions overlap, the rows there belong to the one with the higher number.
+    /// A counter that orders partitions by when the sink first saw them. If two partitions have
+    /// overlapping bounds, rows in the overlap belong to the one with the higher number.
     pub(crate) sequence: u64,
 }
 
@@ -82,8 +84,9 @@ pub(super) struct SourceColumn {
     /// The target column type that is derived from the source column's type.
     pub(super) declared: String,
     pub(super) state: ColumnState,
-    /// The column's first id, if the source connector assigned a new id because it could not prove
-    /// that the column was the same. The connector may use the first id again later.
+    /// The source column's original id, if the source connector has since given it a new one. That
+    /// happens when the connector cannot prove that it is the same column. The original id may
+    /// return later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_id: Option<String>,
 }
@@ -127,8 +130,8 @@ impl Mapping {
         TableName { table: set_aside(&self.wanted.table, &self.id), ..self.wanted.clone() }
     }
 
-    /// Returns whether `table` is the target table that this mapping refers to, by comparing their
-    /// `Marker`s. Returns `None` if there is no stored marker or the comparison is inconclusive.
+    /// Returns whether `table` is still the target table of this mapping, and not a replacement
+    /// with the same name. Returns `None` if that cannot be determined.
     pub(crate) fn recognizes(&self, table: &Table) -> Option<bool> {
         self.marker.as_ref()?.is_same(&table.marker)
     }
@@ -141,8 +144,10 @@ impl Mapping {
         self.is_created && !table.is_linked && table.columns.iter().all(is_copied)
     }
 
-    /// Takes over the target table of another source table, whose mapping is `previous`. The
-    /// inherited column ids get the prefix `~`, because ids are unique only within one source
+    /// Makes this mapping take over the target table of `previous`, the mapping of another source
+    /// table.
+    ///
+    /// The inherited column ids get the prefix `~`, because ids are unique only within one source
     /// table.
     pub(crate) fn inherit(&mut self, previous: &Self) {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
@@ -183,8 +188,8 @@ impl Mapping {
         })
     }
 
-    /// Returns `shape` with the names that its table and columns have in the target. With
-    /// `skips_unknown`, a column that the target lacks is not written.
+    /// Returns a clone of `shape` that uses the actual names of the target table and its columns.
+    /// If `skips_unknown` is true, columns that the target table lacks are not written.
     pub(crate) fn place(&self, shape: &Shape, skips_unknown: bool) -> Arc<Shape> {
         shape.modified(|placed| {
             placed.table = self.table.clone();

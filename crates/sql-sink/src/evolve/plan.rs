@@ -11,8 +11,8 @@ use crate::settings::{Evolution, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
 use crate::types::{ColumnType, Engine, SqlType};
 
-/// The inputs for choosing the next statement of a schema change. `Mapping::locate` must have been
-/// called with `table` first.
+/// Chooses the next DDL statement that makes a target table match its source table. Before use,
+/// `Mapping::locate` must have matched the mapping against `table`.
 pub(crate) struct Planner<'a> {
     pub(crate) settings: &'a Settings,
     /// The collation clause for new text columns.
@@ -20,14 +20,16 @@ pub(crate) struct Planner<'a> {
     pub(crate) shape: &'a Shape,
     pub(crate) identity: &'a Identity,
     pub(crate) table: &'a Table,
-    /// Whether `shape`, the wanted column layout, comes from a `ddl` (schema change) record.
+    /// Whether the wanted column layout (`shape`) comes from a schema change record instead of a
+    /// row change.
     pub(crate) is_ddl: bool,
 }
 
 impl Planner<'_> {
-    /// Returns the next statement to run, or `None` if the table needs no more changes. Changes
-    /// that need no statement, such as those that somebody has made already, are recorded directly
-    /// in `mapping`.
+    /// Returns the next statement to run, or `None` if the target table needs no more changes.
+    ///
+    /// A change that needs no statement, for example because a user has already made it, is only
+    /// recorded in `mapping`.
     pub(crate) fn next_step(&self, mapping: &mut Mapping) -> Result<Option<Step>> {
         if let Some(step) = self.match_columns(mapping) {
             return Ok(Some(step));
@@ -56,9 +58,8 @@ impl Planner<'_> {
             .or_else(|| self.add_key(mapping)))
     }
 
-    /// Returns the step that drops a target column once the source connector has confirmed the
-    /// drop. It applies to a column that disappeared from the change records before that
-    /// confirmation.
+    /// Returns the step that drops a target column whose drop the source connector confirmed late,
+    /// after the column had already disappeared from the change records.
     pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
         for source in sources.filter(|source| source.state == ColumnState::Withheld) {
@@ -83,7 +84,8 @@ impl Planner<'_> {
         self.table.primary_key.as_ref().is_some_and(|(_, key)| key.iter().any(|own| own == name))
     }
 
-    /// Returns the shape's columns that have an id and no target column, with their indexes.
+    /// Returns the source columns that have an id but are not yet mapped to a target column. Each
+    /// comes with its index in `shape`.
     fn unmapped(&self, mapping: &Mapping) -> Vec<(usize, &ShapeColumn)> {
         let is_new = |column: &ShapeColumn| {
             column.id.as_ref().is_some_and(|id| mapping.column(id).is_none())
@@ -255,11 +257,12 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns true if a target column must keep its type although the source table's description
-    /// has a narrower type. `applied` is the type stored in the mapping.
+    /// Returns true if a target column must not be narrowed to the source column's type. `applied`
+    /// is the type stored in the mapping.
     ///
-    /// Only the `ddl` record that changes the column from its present type may narrow it. An older
-    /// description that is read again must not, because no snapshot would restore the values.
+    /// Only the schema change record that actually narrowed the source column may narrow the target
+    /// column. Replaying an older table description must not, because no snapshot would restore the
+    /// lost values.
     fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;

@@ -33,8 +33,8 @@ impl Scopes<'_> {
         Some(condition)
     }
 
-    /// Returns the SQL condition that selects the rows of older partitions within the bounds of the
-    /// new partition `member`. Returns `None` if there can be no such rows.
+    /// Returns the SQL condition that selects leftover rows of older partitions that lie within the
+    /// bounds of the new partition `member`. Returns `None` if there can be no such rows.
     pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
         let rivals = self.rivals(member);
         let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();
@@ -122,8 +122,8 @@ impl Scopes<'_> {
         }
     }
 
-    /// Returns the SQL condition that a row's partition key is at least `limits` if `is_lower` is
-    /// true, and below `limits` otherwise. Keys are compared column by column.
+    /// Returns an SQL condition that compares a row's partition key with a range bound, column by
+    /// column: `key >= limits` if `is_lower` is true, and `key < limits` otherwise.
     fn compared(&self, columns: &[&Column], limits: &[Limit], is_lower: bool) -> Option<String> {
         let constant = |holds: bool| Some(if holds { "TRUE" } else { "FALSE" }.to_owned());
         let ([column, columns @ ..], [limit, limits @ ..]) = (columns, limits) else {

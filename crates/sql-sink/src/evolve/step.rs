@@ -29,7 +29,7 @@ pub(crate) enum Step {
     AddKey {
         names: Vec<String>,
     },
-    /// Adds or widens columns with this statement.
+    /// Runs the contained `ALTER TABLE` statement, which adds columns or widens their types.
     Extend(String),
     /// Copies one column's values to another. It replaces a rename when the sink may not rename
     /// columns.
@@ -84,7 +84,7 @@ impl Step {
         format!("ALTER TABLE {quoted} {clause}")
     }
 
-    /// Records in the mapping that the step has run.
+    /// Updates `mapping` to reflect this schema change step, after its statement has run.
     pub(crate) fn record(&self, mapping: &mut Mapping) {
         if let Self::Inspect { name, .. } = self {
             mapping.cleared.push(name.clone());
@@ -116,9 +116,10 @@ impl Step {
         }
     }
 
-    /// Returns statements that change a column's type and discard its values, for use after the
-    /// target has rejected the conversion. Returns `None` if the step is not `Retype`, or if the
-    /// column cannot safely be set to NULL.
+    /// Returns statements that change a column's type and discard its values. They are used after
+    /// the target has rejected the conversion.
+    ///
+    /// Returns `None` if the step is not `Retype`, or if the column cannot safely be set to NULL.
     pub(crate) fn without_values(&self, planner: &Planner<'_>) -> Option<Vec<String>> {
         let Self::Retype { name, declared } = self else { return None };
         let (engine, table) = (planner.settings.engine(), planner.table);

@@ -139,7 +139,8 @@ impl Model {
         self.run(&self.shape(columns, &dropped), || false)
     }
 
-    /// Returns `NAME=VALUES` for each column, sorted.
+    /// Returns a sorted summary of the simulated table: each column's name, and the source column
+    /// whose values it holds.
     fn contents(&self) -> String {
         let mut all: Vec<_> =
             self.table.columns.iter().map(|own| format!("{}={}", own.name, own.detail)).collect();

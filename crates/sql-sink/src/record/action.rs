@@ -1,4 +1,5 @@
-//! Decides what an event does to its table, under the write mode and the insert mode.
+//! Converts a change event to an action on the target table, according to `write.mode` and
+//! `insert.mode`.
 
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ColumnStates, LogRecord};

@@ -1,4 +1,5 @@
-//! Recognizes the changes that ran foreign key actions which the source did not log.
+//! Detects deletes and updates that triggered foreign key actions, such as `ON DELETE CASCADE`,
+//! whose effects are missing from the source's log.
 
 use std::sync::Arc;
 
@@ -7,31 +8,35 @@ use highwater_connector::{Cascade, CascadeColumn, KeyAction};
 
 use super::{Cell, Event, Row, Shape};
 
-/// The foreign keys with unlogged actions that a change of one source table can reach.
+/// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to one source table can
+/// trigger. The source does not log the resulting changes to child rows.
 #[derive(Debug)]
 pub(crate) struct Cascades {
-    /// The id of that table, as [`Cascade::parent_id`] has it.
+    /// The id of the source table whose changes trigger the foreign key actions. It has the same
+    /// form as [`Cascade::parent_id`].
     pub(crate) table_id: String,
     pub(crate) keys: Vec<ForeignKey>,
 }
 
-/// A foreign key of the source, with the means to find its child table in the target.
+/// A foreign key in the source database, with the id and name needed to find its child table in the
+/// target.
 #[derive(Debug)]
 pub(crate) struct ForeignKey {
     pub(crate) source: Cascade,
     /// The id under which the sink stores the child table's `Mapping`.
     pub(crate) mapping_id: String,
-    /// The child table's names, without columns.
+    /// A shape that identifies the foreign key's child table by name. It has no columns.
     pub(crate) child: Arc<Shape>,
 }
 
 impl Cascades {
-    /// Returns the keys that refer to a table, with their indexes in `keys`.
+    /// Returns the foreign keys whose parent is the table `id`, each with its index in `keys`.
     pub(crate) fn referring_to(&self, id: &str) -> impl Iterator<Item = (usize, &ForeignKey)> {
         self.keys.iter().enumerate().filter(move |(_, key)| key.source.parent_id == id)
     }
 
-    /// Returns the index `first`, and those of all keys that its actions can reach.
+    /// Returns the indexes of the foreign key `first` and of every foreign key whose action it can
+    /// trigger, directly or indirectly.
     pub(crate) fn reached_from(&self, first: usize) -> Vec<usize> {
         let (mut reached, mut next) = (vec![first], 0);
         while let Some(key) = reached.get(next).map(|index| &self.keys[*index].source) {
@@ -49,11 +54,11 @@ impl Cascades {
     }
 }
 
-/// A delete or an update of a row that child rows may refer to.
+/// A delete or update of a parent row, which may have triggered foreign key actions on child rows.
 #[derive(Debug, Clone)]
 pub(crate) struct ParentChange {
     pub(crate) cascades: Arc<Cascades>,
-    /// The indexes of the keys whose actions the change ran.
+    /// The foreign keys whose actions this change triggered, as indexes into `Cascades::keys`.
     pub(crate) acting: Vec<usize>,
     pub(crate) old: Row,
     /// The row after an update. `None` for a delete.
@@ -63,8 +68,11 @@ pub(crate) struct ParentChange {
 }
 
 impl ParentChange {
-    /// Returns `None` if the event ran no foreign key action. `changes_key` is true for the delete
-    /// with which a per-table topic begins a key change.
+    /// Builds the parent row change for an event, or returns `None` if the event triggered no
+    /// foreign key action.
+    ///
+    /// `changes_key` is true if the event is the delete half of a primary key change on a per-table
+    /// topic.
     pub(super) fn of(event: &Event, changes_key: bool) -> Option<Box<Self>> {
         let (shape, cascades) = (&event.shape, event.shape.cascades.as_ref()?);
         let old = event.before.as_ref()?;
@@ -98,7 +106,8 @@ impl ParentChange {
 }
 
 impl Shape {
-    /// Returns the index of a foreign key's column, if the sink writes that column.
+    /// Returns the index in this shape of the foreign key column `wanted`, or `None` if the sink
+    /// does not write that column.
     pub(crate) fn index_of(&self, wanted: &CascadeColumn) -> Option<usize> {
         self.columns.iter().position(|column| column.id.as_ref() == Some(&wanted.id))
     }

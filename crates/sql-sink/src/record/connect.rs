@@ -107,11 +107,11 @@ pub(super) struct ConnectReader {
 }
 
 impl ConnectReader {
-    /// Decodes a Connect record into an event. Returns `None` for a record that is not about a
-    /// table.
+    /// Decodes a Connect record into a change event. Returns `None` for a record that is not about
+    /// a table.
     ///
-    /// `has_states` is true if a header lists the columns whose values are unavailable. In any
-    /// other column, text that equals the placeholder is then a real value.
+    /// `has_states` is true if the record's headers show that no column value is unavailable. Text
+    /// that equals `unavailable.value.placeholder` is then treated as a real value.
     pub(super) fn read(
         &mut self,
         settings: &Settings,
@@ -167,8 +167,8 @@ impl ConnectReader {
         Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
     }
 
-    /// Stores the source table of a record that was decoded elsewhere, so that a following
-    /// tombstone in the topic can be assigned to that table.
+    /// Remembers the source table of a topic's latest record, when another reader decoded that
+    /// record. A tombstone that follows names no table, and is applied to this one.
     pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
         if !self.sources.contains_key(topic) {
             self.sources.insert(Arc::clone(topic), source());

@@ -9,7 +9,8 @@ use crate::types::{ColumnType, Engine, SqlType as T, declare};
 
 const NANOS_PER_DAY: i128 = 86_400_000_000_000;
 
-/// Maximum decimal scale. A scale beyond PostgreSQL's limits would only produce a huge string.
+/// The largest decimal scale that is accepted. A larger scale exceeds PostgreSQL's limits and would
+/// only produce a huge string.
 const MAX_SCALE: i32 = 131_072;
 
 /// Returns a logical type's name without its package, such as `time.MicroTime` or `Decimal`.
@@ -206,7 +207,8 @@ fn timestamp(nanos: i128, has_time: bool) -> Option<String> {
     Some(format!("{year:04}-{:02}-{:02}{time}{era}", day.month(), day.day()))
 }
 
-/// Writes a decimal without an exponent, which MySQL would read as floating point.
+/// Formats a decimal in plain notation. MySQL would read a number with an exponent as floating
+/// point.
 fn plain(decimal: &Decimal) -> Option<String> {
     let scale = Some(decimal.scale).filter(|scale| (-MAX_SCALE..=MAX_SCALE).contains(scale))?;
     let (text, places) = (decimal.unscaled.to_string(), scale.unsigned_abs() as usize);

@@ -26,7 +26,8 @@ pub(crate) struct Decoded {
     /// Whether the record comes from a trail: a topic that has whole source transactions in order.
     pub(crate) is_trail: bool,
     pub(crate) is_delete: bool,
-    /// Set if the change ran foreign key actions that the source did not log.
+    /// The parent row's delete or update, if it triggered foreign key actions that the source did
+    /// not log.
     pub(crate) parent_change: Option<Box<ParentChange>>,
 }
 
@@ -157,8 +158,8 @@ fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
     json(record.value.schema.as_ref(), value)
 }
 
-/// Returns an identifier that only the delete and the create of one key change share. Returns
-/// `None` if the record is not part of a key change.
+/// Returns an id that links the delete record and the create record of one primary key change.
+/// Returns `None` if the record is not part of a key change.
 pub(crate) fn key_change(record: &SinkRecord, hw: Option<&Hw>) -> Option<String> {
     header(&record.original, NEW_KEY_HEADER)
         .or_else(|| header(&record.original, OLD_KEY_HEADER))?;

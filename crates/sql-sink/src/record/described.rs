@@ -14,7 +14,7 @@ use crate::error::{Result, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType};
 
-/// The key field of an Oracle table that has no key.
+/// The name of the record key field that identifies rows of an Oracle table without a primary key.
 const ROW_ID: &str = "ROWID";
 
 /// The settings and record metadata that are needed, in addition to a table description, to build a
@@ -33,7 +33,8 @@ pub(super) struct Described<'a> {
 }
 
 impl Described<'_> {
-    /// Returns the shape of a record whose table has no description.
+    /// Returns a `Shape` without columns, for a record whose source table has no description in the
+    /// schema topic.
     pub(super) fn bare_shape(&self) -> Result<Arc<Shape>> {
         let (source, provenance) = (self.source.clone(), self.provenance.clone());
         Shape::new(self.settings, self.topic, Fields { source, provenance, ..Fields::default() })
@@ -49,7 +50,8 @@ impl Described<'_> {
         })
     }
 
-    /// Returns the foreign keys with unlogged actions that a description lists, if it has any.
+    /// Returns the foreign keys in a table description whose actions the source does not log, or
+    /// `None` if there are none.
     fn cascades(&self, description: &TableDescription) -> Option<Arc<Cascades>> {
         let TableIdentity { id, cascades, .. } = &description.identity;
         let table_id = id.clone().filter(|_| !cascades.is_empty())?;
@@ -63,10 +65,11 @@ impl Described<'_> {
         Some(Arc::new(Cascades { table_id, keys: cascades.iter().filter_map(key).collect() }))
     }
 
-    /// Rejects a description in which a column that a field list left out has a name that the list
-    /// selects. `all` has the descriptions of the same source.
+    /// Fails if a rename would make the sink write a column that `field.include.list` or
+    /// `field.exclude.list` excluded under its old name.
     ///
-    /// Per-table topics need this check, because they have no `ddl` records.
+    /// The old names are looked up in `all`, the source's table descriptions. Per-table topics need
+    /// this check, because they have no `ddl` records that announce a rename.
     pub(super) fn check_earlier_names<'d>(
         &self,
         description: &TableDescription,

@@ -1,5 +1,5 @@
-//! The ids of a source table and its columns (rule R9), and the table's bounds if it is a
-//! partition.
+//! The stable ids of a source table and its columns, which survive renames (rule R9), and the
+//! bounds of partitions.
 
 use std::sync::Arc;
 
@@ -19,25 +19,27 @@ pub(crate) const SOURCE_PARTITION: &str = "__source_partition";
 /// across renames and other schema changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identity {
-    /// The table's id, as [`Self::scoped`] returns it.
+    /// The source table's id, followed by a hash of the source connector's `topic.prefix` (see
+    /// [`Self::scoped`]).
     pub(crate) table_id: String,
     /// A hash of the source connector's `topic.prefix`.
     pub(crate) scope: String,
     /// The revision number of the table's description. A newer description of the same table id has
     /// a higher number.
     pub(crate) revision: u32,
-    /// The generation of the source connector that wrote the record. Table and column ids can
-    /// change in a new generation.
+    /// The source connector's generation: an id that changes, for example, after an offset reset.
+    /// Table and column ids can differ between generations.
     pub(crate) generation: String,
-    /// Whether the topic is a trail, in which `ddl` records precede the rows that they affect.
+    /// Whether the record comes from a trail: a single ordered topic in which schema changes
+    /// precede the rows that they affect.
     pub(crate) is_trail: bool,
     /// The ids of the columns that the source connector has confirmed as dropped.
     pub(crate) dropped: Vec<String>,
     /// The ids of the columns that the source connector is configured to exclude. A table
     /// description can still list them.
     pub(crate) excluded: Vec<String>,
-    /// The ids of the columns whose values the target must discard, because a rule hides them under
-    /// the table's new name. Set only in a `ddl` record.
+    /// The ids of the columns whose values must be erased from the target, because the table's new
+    /// name matches an exclusion or masking rule. Set only for a `ddl` record.
     pub(crate) exposed: Vec<String>,
     pub(crate) is_dropped: bool,
     /// The id of the source table that previously had this table's name. Set only if a `ddl` record
@@ -48,23 +50,23 @@ pub(crate) struct Identity {
     /// If the sink has not seen the table's ids yet, it uses these names to find the existing
     /// target table and columns.
     pub(crate) before: Option<Arc<Shape>>,
-    /// The partitioned tables from which this partition was detached or dropped. The list may be
-    /// empty.
+    /// The partitioned tables from which a `ddl` record detached or dropped this partition. The
+    /// list may be empty.
     ///
-    /// Set only in a `ddl` record, and only for a partition whose rows arrive under the name of its
-    /// partitioned table.
+    /// `None` for other records, and for a partition whose row changes carry its own name instead
+    /// of its partitioned table's.
     pub(crate) former_parents: Option<Vec<Parent>>,
-    /// Whether the record is a `ddl` record that renames a partitioned table containing this
-    /// partition.
+    /// Whether this is a `ddl` record that renames the partitioned table to which this partition
+    /// belongs.
     ///
-    /// Other records of a partition are not reliable for that name: they can carry an earlier or a
-    /// later name of the partitioned table.
+    /// Only such a record has the partitioned table's current name. Other records can carry an
+    /// earlier or a later name.
     pub(crate) renames_parent: bool,
-    /// For a partition, a shape with the same columns but with the name and id of the outermost
+    /// If this table is a partition, the column layout for writing its rows to the outermost
     /// partitioned table.
     pub(crate) root: Option<Arc<Shape>>,
-    /// The source partition that the records come from. Set only in the identity of a `root` shape,
-    /// which directs a partition's rows to its partitioned table.
+    /// The source partition that the rows come from. Set only if the rows are redirected to the
+    /// target table of their partitioned table (see `root`).
     pub(crate) partition: Option<Partition>,
 }
 
@@ -152,7 +154,7 @@ pub(crate) struct Partition {
 
 impl Partition {
     /// Returns true if this partition and `other` have the same bounds in the same partitioned
-    /// tables, and the same `Membership`.
+    /// tables, and their rows are identified by the same method.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
         let is_same =
             |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
@@ -168,8 +170,8 @@ impl Partition {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Membership {
     Bounds,
-    /// The sink stores the partition key values of the partition's rows in a bookkeeping table (see
-    /// `ValueList`).
+    /// The sink recognizes the partition's rows by their partition key values, which it lists in a
+    /// bookkeeping table (see `ValueList`).
     Listed,
     /// Each row has the partition's id in [`SOURCE_PARTITION`].
     Column,
@@ -235,8 +237,8 @@ const fn has_same_order(kind: &SqlType) -> bool {
         )
 }
 
-/// Returns the description that preceded a change, or `None` for a new table. The type of a column
-/// that the change removed is left empty.
+/// Reconstructs a table's description as it was before a schema change, or returns `None` for a new
+/// table. Columns that the change dropped have an empty type.
 pub(super) fn description_before(change: &SchemaChange) -> Option<TableDescription> {
     let mut before = change.description();
     before.identity.dropped_columns.clear();

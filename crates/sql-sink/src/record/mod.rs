@@ -64,7 +64,8 @@ pub(crate) enum Action {
     Truncate,
     SnapshotBegin,
     SnapshotEnd,
-    /// The source skipped a change, so a running snapshot is incomplete.
+    /// A notice that the source connector skipped a change. Any running snapshot of the table is
+    /// therefore incomplete.
     Gap,
     /// A schema change of the source table. The new columns and key are in the `shape` of the
     /// enclosing `Change`.
@@ -99,7 +100,8 @@ impl Action {
 pub(crate) struct Change {
     pub(crate) shape: Arc<Shape>,
     pub(crate) action: Action,
-    /// Whether the new row lacks a value that the source marked as unchanged or unavailable.
+    /// Whether the record lacks a column value of the new row, because the source marked that value
+    /// as unchanged or unavailable.
     pub(crate) is_partial: bool,
 }
 
@@ -111,6 +113,6 @@ struct Event {
     after: Option<Row>,
     /// Whether the event comes from a trail: a topic that has whole source transactions in order.
     is_trail: bool,
-    /// Whether the source announced that the new row lacks a value; see [`Change::is_partial`].
+    /// Whether the source marked a column value of the new row as unchanged or unavailable.
     is_partial: bool,
 }

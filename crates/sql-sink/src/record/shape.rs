@@ -1,4 +1,5 @@
-//! Shapes: the target table, columns and key that one version of a source table needs.
+//! Defines `Shape`: the name, columns and key that a target table needs for one version of a source
+//! table.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub(super) const COORDINATES: [(&str, SqlType); 3] = [
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ShapeColumn {
-    /// The name in the target.
+    /// The column's name in the target table.
     pub(crate) name: String,
     pub(crate) column_type: ColumnType,
     /// The id of the source's column, if its description has ids.
@@ -51,7 +52,8 @@ pub(crate) struct Shape {
     pub(crate) source: Option<(String, String)>,
     /// The source table and log position of the first record that had this shape.
     pub(crate) provenance: Option<Provenance>,
-    /// The record's columns, and then those that the write mode adds.
+    /// The target table's columns: first those from the record, then any that `write.mode` adds,
+    /// such as `__deleted`.
     pub(crate) columns: Vec<ShapeColumn>,
     /// The indexes of the target's key columns.
     pub(crate) key: Vec<usize>,
@@ -62,10 +64,12 @@ pub(crate) struct Shape {
     /// may hold a value of any type.
     pub(crate) is_described: bool,
     pub(crate) identity: Option<Identity>,
-    /// The foreign keys whose actions the source does not log for changes of this table.
+    /// The foreign keys whose actions a change to this table can trigger without the source logging
+    /// the result.
     pub(super) cascades: Option<Arc<super::Cascades>>,
     pub(super) source_names: SourceNames,
-    /// The indexes of the record's key columns, which differ from `key` in a history table.
+    /// The indexes of the columns that form the record's key. With `write.mode=history`, the target
+    /// table has a different key.
     pub(super) record_key: Vec<usize>,
     /// The record's field name for each column.
     pub(super) fields: Vec<String>,
@@ -173,8 +177,8 @@ impl Shape {
         })
     }
 
-    /// Returns the source partition whose rows this shape directs to the target table of a
-    /// partitioned table, if there is one.
+    /// Returns the source partition that the rows come from, if they are written to the target
+    /// table of its partitioned table.
     pub(crate) fn partition(&self) -> Option<&Partition> {
         self.identity.as_ref()?.partition.as_ref()
     }
@@ -187,8 +191,9 @@ impl Shape {
         self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
     }
 
-    /// Returns this shape without [`SOURCE_PARTITION`] in its key, if the remaining key columns
-    /// form one of the target table's unique `keys`. Otherwise returns the shape unchanged.
+    /// Returns a shape whose key matches one of the target table's unique `keys`, if removing the
+    /// [`SOURCE_PARTITION`] column from the key achieves that. Otherwise returns this shape
+    /// unchanged.
     pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
         let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
         let plain = self.key.split_last().map_or(&[][..], |(_, plain)| plain);
@@ -213,7 +218,8 @@ impl Shape {
         ids
     }
 
-    /// Returns true if a schema change of one shape's table can affect the other's records.
+    /// Returns true if a schema change to the table of either shape can affect how the records of
+    /// the other shape are written.
     pub(crate) fn is_related(&self, other: &Self) -> bool {
         let (own, others) = (self.relatives(), other.relatives());
         let id = |shape: &Self| shape.identity.as_ref().map(|identity| identity.table_id.clone());
@@ -225,8 +231,8 @@ impl Shape {
             || own.iter().any(|a| others.iter().any(|b| is_same(a, b)))
     }
 
-    /// Returns this shape, the table's shape before a `ddl` record, and the shapes of their
-    /// partitioned tables.
+    /// Returns the shapes that a schema change can involve: this shape, its version before the
+    /// change, and the partitioned tables of both.
     fn relatives(&self) -> Vec<&Self> {
         let near =
             self.identity.iter().flat_map(|identity| identity.before.iter().chain(&identity.root));

@@ -21,7 +21,9 @@ use crate::settings::Settings;
 use crate::types::SqlType;
 
 /// Returns true if `value` is a change envelope whose column values are in the source database's
-/// text form. An envelope with Debezium's value formats is recognized by its final `ts_ns`.
+/// text form.
+///
+/// Returns false for an envelope with Debezium's value formats, which ends with a `ts_ns` field.
 pub(super) fn has_source_text(value: &[u8]) -> bool {
     let tail = &value[value.len().saturating_sub(32)..];
     value.starts_with(br#"{"before":"#) && memmem::find(tail, br#""ts_ns":"#).is_none()

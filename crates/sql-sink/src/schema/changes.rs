@@ -10,40 +10,46 @@ use crate::record::TableName;
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 
-/// The stored list of what Highwater has created for one target table. Nothing else is ever removed.
+/// A stored record of the indexes, constraints, defaults and generated columns that Highwater
+/// created in one target table. Highwater never removes anything that is not listed here.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Created {
-    /// The source table, until the sink has stored its mapping.
+    /// The name of the source table. It is used only until the sink has stored a `Mapping` for the
+    /// table.
     pub(super) source: TableName,
-    /// The target table, until the sink has stored its mapping.
+    /// The name of the target table. It is used only until the sink has stored a `Mapping` for the
+    /// table.
     pub(super) target: TableName,
     /// The definition of each index and constraint, by [`Object::key`].
     pub(super) objects: BTreeMap<String, String>,
-    /// The default of each column that has one.
+    /// The default expressions that Highwater has set, by column name.
     pub(super) defaults: BTreeMap<String, String>,
     pub(super) generated: BTreeMap<String, Expression>,
 }
 
-/// A generation expression, which the source and the target may spell differently.
+/// The expression of a generated column, as printed by the source's catalog and by the target's.
+/// The two texts can differ.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Expression {
     pub(super) source: String,
-    /// Empty until the target's catalog has been read.
+    /// The expression as the target's catalog prints it. Empty until that catalog has been read.
     pub(super) target: String,
 }
 
-/// The update of [`Created`] that follows a successful statement.
+/// A column default or generation expression to record in [`Created`] once its DDL statement has
+/// succeeded.
 #[derive(Clone, Debug)]
 pub(super) enum Effect {
     Default { column: String, default: String },
     Generated { column: String, expression: String },
 }
 
-/// One statement in the target.
+/// A planned DDL statement for the target database.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Change {
-    /// The kind of object, for the report if the statement fails.
+    /// The kind of database object that the statement changes, such as `foreign key`. It is
+    /// reported if the statement fails.
     pub(super) kind: String,
     pub(super) name: String,
     /// The statement's beginning, `ALTER TABLE NAME `, if `text` is a clause that can be combined
@@ -51,9 +57,11 @@ pub(super) struct Change {
     pub(super) start: String,
     pub(super) text: String,
     pub(super) effect: Option<Effect>,
-    /// The statement that prevents wrong values if this one fails.
+    /// A fallback statement to run if this statement fails, so that the table does not get wrong
+    /// values.
     pub(super) otherwise: Option<String>,
-    /// The column whose type or existence the statement changes, which views can prevent.
+    /// The column that the statement retypes or drops. Views that use the column can block the
+    /// statement.
     pub(super) column: Option<String>,
     /// The `sql_mode` under which MySQL must create a routine or a trigger.
     pub(super) sql_mode: Option<String>,
@@ -73,7 +81,7 @@ impl Change {
     }
 }
 
-/// Writes the statements for one existing target table.
+/// Builds the DDL statements that alter one existing target table.
 #[derive(Clone, Copy)]
 pub(super) struct Editor<'a> {
     pub(super) target: &'a Catalog,
@@ -243,18 +251,19 @@ impl Editor<'_> {
     }
 }
 
-/// An existing target table, beside the definition that it should have.
+/// Compares an existing target table with the definition that it should have.
 pub(super) struct Comparison<'a> {
     pub(super) editor: Editor<'a>,
     pub(super) wanted: &'a Table,
     pub(super) created: &'a Created,
-    /// The columns whose values records deliver. The sink itself renames and drops them.
+    /// The names of the columns that appear in change records. Renaming and dropping these columns
+    /// is left to the sink's schema evolution.
     pub(super) delivered: &'a [String],
 }
 
 impl Comparison<'_> {
-    /// Returns the statements after which the table accepts every row that the source accepts, and
-    /// computes the same generated values.
+    /// Returns the DDL statements that relax the target table, so that it accepts every row that
+    /// the source accepts. They also make its generated columns compute the source's values.
     pub(super) fn loosening(&self) -> Vec<Change> {
         let Self { editor, wanted, created, .. } = self;
         let Editor { target, table } = editor;
@@ -330,8 +339,8 @@ impl Comparison<'_> {
             || self.created.generated.get(&old.name).is_some_and(is_applied)
     }
 
-    /// Returns the statements that give the columns their real types, NOT NULL, defaults and
-    /// generation expressions.
+    /// Returns the DDL statements that give the target's columns their final types, NOT NULL
+    /// constraints, defaults and generation expressions.
     pub(super) fn columns(&self) -> Vec<Change> {
         let Self { editor, wanted, created, .. } = self;
         let (mut changes, mut generated) = (Vec::new(), Vec::new());
@@ -381,8 +390,11 @@ impl Comparison<'_> {
             .filter(|object| self.editor.table.object(&object.key()).is_none())
     }
 
-    /// Returns `created` with everything that the table has or is about to get. It is stored before
-    /// the statements run, so that a crash leaves nothing that looks as if the user had created it.
+    /// Returns the record of objects that Highwater created, extended with those that it is about
+    /// to create.
+    ///
+    /// The caller stores this record before it runs the DDL. Otherwise, after a crash, the new
+    /// objects would look as if the user had created them.
     pub(super) fn claimed(&self) -> Created {
         let (table, mut created) = (self.editor.table, self.created.clone());
         created.objects.retain(|key, _| table.object(key).is_some());

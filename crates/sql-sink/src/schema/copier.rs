@@ -25,12 +25,14 @@ const ROUTINES_AND_VIEWS: &str = "SELECT nspname || '.' || proname FROM pg_proc 
     JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname <> 'pg_catalog' \
     UNION SELECT schemaname || '.' || viewname FROM pg_views";
 
-/// The point of a pipeline's life at which its outstanding definitions are created.
+/// The stage of a replication pipeline at which the remaining indexes, constraints and other
+/// objects are created in the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stage {
-    /// The target has the first copy, and the sink continues to write.
+    /// The initial snapshot has been copied to the target, and the sink is still applying changes.
     CaughtUp,
-    /// The sink has stopped, so that triggers and foreign keys can no longer act on its writes.
+    /// The cut-over: the sink has stopped. New triggers and foreign keys in the target can no
+    /// longer interfere with its writes.
     Cutover,
 }
 
@@ -39,20 +41,22 @@ pub enum Stage {
 pub struct SourceTable {
     /// The schema, or in MySQL the database.
     pub schema: String,
-    /// The name within the schema.
+    /// The table's name, without its schema.
     pub table: String,
 }
 
-/// The facts about a pipeline's source connector that determine the target's schema.
+/// The database, tables and column rules that a pipeline's source connector captures. They
+/// determine the schema to create in the target.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// The source's database.
+    /// The name of the source database.
     pub database: String,
     /// The replicated tables. A partition is represented by its topmost partitioned table.
     pub tables: Vec<SourceTable>,
-    /// Whether the connector excludes or masks columns, or chooses other keys.
+    /// Whether the source connector excludes or masks columns, or overrides a table's key.
     pub has_column_rules: bool,
-    /// The output of `pg_dump --schema-only`, if the target is to get all its objects.
+    /// The output of `pg_dump --schema-only` for the source. Set if all objects in the dump are to
+    /// be created in the target.
     pub dump: Option<String>,
 }
 
@@ -61,7 +65,7 @@ pub struct Selection {
 pub struct Preview {
     /// The statements, as a script. It is empty if the target has every table already.
     pub sql: String,
-    /// The objects that the target would not get.
+    /// The source objects, such as views or indexes, that would not be created in the target.
     pub omissions: Vec<Omission>,
 }
 
@@ -73,7 +77,7 @@ pub struct Copier {
     entries: Option<Vec<Entry>>,
 }
 
-/// The source's definitions.
+/// The definitions of the source database's tables and other objects, such as views and triggers.
 struct Source {
     catalog: Catalog,
     others: Vec<Other>,
@@ -120,7 +124,8 @@ impl Copier {
         Ok(Source { catalog, others })
     }
 
-    /// Plans a new pipeline. Each of the script's tables has the name that the sink uses for it.
+    /// Plans the DDL script for a new pipeline. Tables in the script have the target names that the
+    /// sink will write to.
     async fn script(&self) -> Result<Script> {
         let Selection { database, tables, has_column_rules, .. } = &self.selection;
         let name = |own: &SourceTable| TableName {
@@ -182,7 +187,8 @@ impl Copier {
         Ok(Preview { sql: script.text(self.settings.engine()), omissions: script.all_omissions() })
     }
 
-    /// Creates what must exist before the first copy. It can be repeated after an interruption.
+    /// Creates the target objects that must exist before the initial snapshot. It is safe to call
+    /// again after an interruption.
     ///
     /// # Errors
     /// If a catalog cannot be read, or the connection to the target is lost. A statement that the
@@ -219,11 +225,13 @@ impl Copier {
         runner.store().set_pipeline(&Pipeline { has_all_columns, dumped, preexisting }).await
     }
 
-    /// Creates everything that the target still lacks, and returns what remains left out. The
-    /// target must have caught up. It can be repeated after an interruption.
+    /// Creates the objects that the target still lacks, and returns those that were not created.
+    ///
+    /// Call it only after the target has caught up with the source. It is safe to call again after
+    /// an interruption.
     ///
     /// # Errors
-    /// As [`Self::prepare`].
+    /// If a catalog cannot be read, or the connection to the target is lost.
     pub async fn finish(&self, stage: Stage) -> Result<Vec<Omission>, ConnectorError> {
         let mut target = Target::connect(&self.settings).await?;
         let mut runner = Runner::new(&mut target, &self.settings);
@@ -306,7 +314,8 @@ impl Copier {
         Ok(script.all_omissions())
     }
 
-    /// Fills the dump's materialized views that have no rows yet, or all of them.
+    /// Refreshes the materialized views that were created from `pg_dump` output. Views that are
+    /// already populated are skipped unless `refreshes_all` is true.
     async fn refresh_views(&self, runner: &mut Runner<'_>, refreshes_all: bool) -> Result<()> {
         let views: Vec<_> = self
             .entries

@@ -13,7 +13,7 @@ const CURRENT_TIME: [&str; 7] = [
     "sysdate",
 ];
 
-/// The meaning of a default, independent of the engine.
+/// A parsed column default, in a form that is independent of PostgreSQL's and MySQL's syntax.
 enum Value {
     Now,
     Today,

@@ -6,35 +6,38 @@ use super::model::{Omission, Reason};
 const HEADER: &str = "\n--\n-- Name: ";
 const TRAILER: &str = "\n--\n-- PostgreSQL database dump complete";
 
-/// The kinds of object that would replicate, react to the sink's DDL, or contain a password.
+/// The kinds of `pg_dump` object that are never created in the target. They would start
+/// replication, fire on the sink's DDL, or contain a password.
 const NEVER: [&str; 4] = ["EVENT TRIGGER", "PUBLICATION", "SUBSCRIPTION", "USER MAPPING"];
 
-/// The time at which an object is created.
+/// The phase of a replication pipeline in which an object from `pg_dump` is created in the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
     BeforeCopy,
     AfterCopy,
-    /// After the copy if the sink's writes bypass triggers and foreign keys, otherwise at the
-    /// cut-over.
+    /// The object is created after the initial snapshot if the sink's writes bypass triggers and
+    /// foreign keys. Otherwise it is created at the cut-over.
     Linking,
     Cutover,
     Never,
 }
 
-/// One object of a dump.
+/// One database object in the output of `pg_dump`, with the SQL that creates it.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// The kind in `pg_dump`'s spelling, such as `FK CONSTRAINT`.
     pub(super) kind: String,
     pub(super) schema: String,
-    /// The name. That of a constraint, a trigger, a rule or a policy begins with its table's.
+    /// The object's name. For a constraint, trigger, rule or policy, `pg_dump` puts the table's
+    /// name first.
     pub(super) name: String,
     pub(super) sql: String,
     pub(super) phase: Phase,
 }
 
 impl Entry {
-    /// Returns the text under which the object is recorded as created.
+    /// Returns `KIND SCHEMA.NAME`, the key under which Highwater records that it created this
+    /// object.
     pub(super) fn key(&self) -> String {
         format!("{} {}.{}", self.kind, self.schema, self.name)
     }
@@ -57,7 +60,8 @@ impl Entry {
         Some(format!("{}.{name}", self.schema))
     }
 
-    /// Returns the report that the target keeps its own object of this name.
+    /// Returns an `Omission` which reports that this object was not created, because the target
+    /// already has an object with the same name.
     pub(super) fn kept_in_target(&self) -> Omission {
         Omission {
             reason: Reason::Rejected("the target has its own object of this name".to_owned()),

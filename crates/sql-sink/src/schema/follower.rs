@@ -1,5 +1,7 @@
-//! Lets a running sink follow the definitions in the source's catalog. Records carry no indexes,
-//! constraints, enum labels or generation expressions.
+//! Polls the source's catalog while the sink runs, and applies changed definitions to the target.
+//!
+//! Polling is needed because change records do not describe indexes, constraints, enum labels or
+//! generated columns.
 
 use std::time::{Duration, Instant};
 
@@ -20,18 +22,21 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time until statements that the target has rejected are retried.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_hours(6);
 
-/// The factor by which the pause after reading the source's catalog exceeds the time that it took.
+/// After a read of the source's catalog, the next read waits this many times as long as that read
+/// took.
 const PAUSE_FACTOR: u32 = 30;
 
-/// The number of checks in a row that must lose their connection before the status has a warning.
+/// The number of consecutive catalog checks that must fail with a connection error before the
+/// connector's status shows a warning.
 const WARNING_FAILURES: u32 = 3;
 
-/// The reason that the sink checks the source's catalog.
+/// The event that makes the sink check the source's catalog for changed definitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Occasion {
-    /// A batch has ended, or the sink is idle. The check runs only if it is due.
+    /// A routine check after a batch or while the sink is idle. It is skipped if the polling
+    /// interval has not yet elapsed.
     Periodic,
-    /// The next batch has a schema change.
+    /// The next batch of records contains a schema change.
     Migration,
     /// The target has rejected a statement.
     Failure,
@@ -40,9 +45,10 @@ pub(crate) enum Occasion {
 /// The state of a sink's checks of the source's catalog.
 pub(crate) struct Follower {
     due: Instant,
-    /// The source's catalog at the last complete reconciliation.
+    /// The source's catalog as it was when its definitions were last applied to all target tables.
     applied: Option<Catalog>,
-    /// The time at which rejected statements are retried, although the catalog has not changed.
+    /// The time at which to retry DDL statements that the target rejected, even if the source's
+    /// catalog has not changed.
     retry_at: Option<Instant>,
     retry_interval: Duration,
     /// Whether the source has refused the login. Further attempts could lock the account.
@@ -73,13 +79,17 @@ impl Follower {
         self.applied = None;
     }
 
-    /// Returns the reason that the target does not follow the source's definitions, if any.
+    /// Returns a warning for the connector's status if the source's definitions currently cannot be
+    /// applied to the target.
     pub(crate) fn warning(&self) -> Option<String> {
         self.warning.clone()
     }
 
-    /// Applies the source's definitions, and returns true if it has changed the target. No
-    /// transaction may be open. An unreadable source causes only a [`Self::warning`].
+    /// Reads the source's catalog and applies changed definitions to the target. Returns true if
+    /// the target was changed.
+    ///
+    /// No transaction may be open. If the source cannot be read, this method sets [`Self::warning`]
+    /// instead of failing.
     pub(crate) async fn check(
         &mut self,
         target: &mut Target,

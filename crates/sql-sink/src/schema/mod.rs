@@ -42,14 +42,14 @@ pub(crate) use self::runner::define;
 use crate::error::Result;
 use crate::settings::{Level, Settings};
 
-/// The limit on each query of a catalog.
+/// The timeout for each catalog query.
 const CATALOG_TIMEOUT: Duration = Duration::from_mins(5);
 
 async fn read_only(address: &Address, role: &'static str) -> Result<ReadOnlySession> {
     ReadOnlySession::connect(address, role, CATALOG_TIMEOUT).await.map_err(unreadable_catalog)
 }
 
-/// Returns the target's catalog without tables, with the default schema that the sink uses.
+/// Returns a `Catalog` for the target that has the sink's default schema and no tables yet.
 async fn target_catalog(settings: &Settings, reader: &mut Reader<'_>) -> Result<Catalog> {
     let mut catalog = reader.empty_catalog().await?;
     if let Some(first) = settings.schema.iter().flat_map(SchemaChoice::names).next() {

@@ -10,10 +10,12 @@ use crate::types::Engine;
 pub(super) struct Catalog {
     pub(super) engine: Engine,
     pub(super) is_mariadb: bool,
-    /// The schema of unqualified table names. In MySQL, the database of the URL.
+    /// The schema to which unqualified table names refer. In MySQL, this is the database named in
+    /// the connection URL.
     pub(super) default_schema: String,
     pub(super) tables: Vec<Table>,
-    /// PostgreSQL's schemas, extensions, types, collations, functions and sequences.
+    /// The PostgreSQL objects that table definitions can depend on: schemas, extensions, types,
+    /// collations, functions and sequences.
     pub(super) prerequisites: Vec<Prerequisite>,
     /// The names of MySQL's collations.
     pub(super) collations: Vec<String>,
@@ -49,12 +51,13 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
     /// The columns of the primary key.
     pub(super) key: Vec<String>,
-    /// Whether the table has no partitions, and records identify its rows by its primary key.
+    /// Whether the table is unpartitioned and its change records use its primary key as their key.
     pub(super) is_simple: bool,
     pub(super) objects: Vec<Object>,
     /// The `PARTITION BY` clause.
     pub(super) partitioning: String,
-    /// PostgreSQL's partitions at every level, parents first.
+    /// The partitions of a PostgreSQL table, including nested ones. Each is listed before its own
+    /// subpartitions.
     pub(super) partitions: Vec<Partition>,
     /// MySQL's table options, without the engine and the auto-increment counter.
     pub(super) options: String,
@@ -96,7 +99,8 @@ pub(super) struct Column {
     pub(super) is_nullable: bool,
     /// The expression of the default.
     pub(super) default: String,
-    /// PostgreSQL's identity clause, or `AUTO_INCREMENT`.
+    /// The clause that makes the column number new rows: `GENERATED ... AS IDENTITY` in PostgreSQL,
+    /// or `AUTO_INCREMENT` in MySQL.
     pub(super) identity: String,
     /// The sequence that a PostgreSQL serial column owns.
     pub(super) sequence: String,
@@ -167,14 +171,18 @@ pub(super) struct Object {
     pub(super) name: String,
     /// Whether PostgreSQL creates the object with `ADD CONSTRAINT` instead of `CREATE INDEX`.
     pub(super) is_constraint: bool,
-    /// In PostgreSQL, the text after the constraint's name or after the index's table. In MySQL,
-    /// the line of `SHOW CREATE TABLE`.
+    /// The SQL that defines the index or constraint.
+    ///
+    /// In PostgreSQL, it is the text after the constraint's name, or after the table name in
+    /// `CREATE INDEX`. In MySQL, it is the object's line in `SHOW CREATE TABLE`.
     pub(super) definition: String,
-    /// The columns of a foreign key, or of an ordinary index without expressions and conditions.
+    /// The column names of the index or foreign key. Empty for an index with expressions or a
+    /// `WHERE` condition.
     pub(super) columns: Vec<String>,
     /// The table that a foreign key refers to.
     pub(super) parent: TableName,
-    /// The name of `parent`, as `definition` spells it.
+    /// The name of the referenced table, exactly as it appears in the foreign key's SQL
+    /// `definition`.
     pub(super) parent_reference: String,
     pub(super) parent_columns: Vec<String>,
     /// A foreign key's `ON DELETE` and `ON UPDATE` clauses, each with a leading space.
@@ -182,13 +190,15 @@ pub(super) struct Object {
 }
 
 impl Object {
-    /// Returns a text that identifies the object within its table.
+    /// Returns the kind and name of this index or constraint, which together identify it within its
+    /// table.
     pub(super) fn key(&self) -> String {
         format!("{} {}", self.kind.noun(), self.name)
     }
 }
 
-/// A PostgreSQL object that must exist before a definition can refer to it.
+/// A PostgreSQL object that table definitions can depend on, such as an enum type or a sequence. It
+/// must be created before those tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Prerequisite {
@@ -198,7 +208,8 @@ pub(super) struct Prerequisite {
     pub(super) name: String,
     /// The number of a function's arguments.
     pub(super) arguments: u32,
-    /// The texts by which definitions refer to the object. An extension has one for each member.
+    /// The names by which SQL definitions refer to this object. An extension has one name for each
+    /// object that it contains.
     pub(super) references: Vec<String>,
     pub(super) sql: String,
     /// The labels of an enum.
@@ -220,7 +231,8 @@ impl Prerequisite {
 pub(super) struct Other {
     pub(super) kind: String,
     pub(super) name: String,
-    /// The table of a trigger, a rule or a policy.
+    /// The table to which this trigger, rule or policy is attached. `None` for other kinds of
+    /// object.
     pub(super) table: Option<TableName>,
     pub(super) definition: String,
     /// The `sql_mode` of a MySQL routine or trigger.
@@ -230,20 +242,22 @@ pub(super) struct Other {
 /// The reason that an object of the source is missing in the target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
-    /// Only `schema.copy=full` creates it.
+    /// The object is copied only with `schema.copy=full`.
     NeedsFull,
-    /// It would act on the sink's writes, so the cut-over creates it.
+    /// The object is not created until the cut-over, because it would interfere with the sink's
+    /// writes.
     AtCutover,
-    /// It has no equivalent in the target's engine, or does not suit the pipeline's settings.
+    /// The object has no equivalent in the target's engine, or is incompatible with the pipeline's
+    /// settings.
     Unsupported,
-    /// The target rejected its statement with this error.
+    /// The target rejected the statement that creates the object. The string is the error message.
     Rejected(String),
 }
 
-/// An object of the source that the target does not get.
+/// A source object, such as a view or an index, that is not created in the target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Omission {
-    /// The reason.
+    /// The reason that the object is not created in the target.
     pub reason: Reason,
     /// The kind of object, such as `view`.
     pub kind: String,

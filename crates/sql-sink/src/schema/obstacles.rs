@@ -1,7 +1,8 @@
-//! Finds what Highwater has created in the target that prevents a write or a schema change.
+//! Finds the constraints, views and other objects that Highwater created in the target and that now
+//! block a write or a schema change.
 //!
-//! The source has accepted that row or that change, so the obstacle is removed. A later
-//! reconciliation restores whatever the source still has.
+//! The source accepted the same row or schema change, so the blocking object is removed. A later
+//! comparison of the catalogs recreates the object if the source still has it.
 
 use highwater_connector::Retry;
 use highwater_connector::text::show_row_data;
@@ -20,10 +21,11 @@ use crate::sql::{Dialect as _, literal};
 use crate::target::Target;
 use crate::types::Engine;
 
-/// The parts of the error messages about a NULL in a NOT NULL column.
+/// Substrings that identify an error message about a NULL value in a NOT NULL column.
 const NULL_ERRORS: [&str; 4] = ["SQLSTATE 23502", "it is NULL", "error 1048", "error 1364"];
 
-/// A target table that Highwater has created, as the sink's own session sees it.
+/// Finds the constraints and other objects that block a write or a schema change on one target
+/// table that Highwater created. It reads the catalog through the sink's own session.
 pub(crate) struct Obstacles<'a> {
     store: Store<'a>,
     level: Level,
@@ -69,18 +71,23 @@ impl<'a> Obstacles<'a> {
             && self.table.column(name).is_some_and(|column| !column.generated.is_empty())
     }
 
-    /// Returns true if a row can be rejected because the source has a new partition.
+    /// Returns true if the target table is partitioned. Such a table rejects a row if it lacks a
+    /// partition that was added in the source.
     pub(crate) fn is_partitioned(&self) -> bool {
         !self.table.partitioning.is_empty()
     }
 
-    /// Returns the statement after which a generated column accepts the values that records deliver.
+    /// Returns the statement that turns the generated column `name` into an ordinary column, so
+    /// that the sink can write to it. The result is empty unless Highwater made the column
+    /// generated.
     pub(crate) fn of_delivery(&self, name: &str) -> Vec<String> {
         let column = self.table.column(name).filter(|_| self.is_generated(name));
         statements(column.map(|column| self.editor().stop_generating(column)))
     }
 
-    /// Returns the statements that remove the cause of `error`, with which a row was rejected.
+    /// Returns the DDL statements that remove the reason for which the target rejected a row with
+    /// `error`.
+    ///
     /// `cells` has the row's values by column name. A transaction must be open.
     pub(crate) async fn of_row(
         &mut self,
@@ -178,8 +185,10 @@ impl<'a> Obstacles<'a> {
         Ok(found)
     }
 
-    /// Returns groups of statements that remove what can prevent the rejected `ALTER TABLE`
-    /// statement `sql`. The earlier groups cost less to restore.
+    /// Returns statements that drop the objects which may have blocked the `ALTER TABLE` statement
+    /// `sql`.
+    ///
+    /// The statements are in groups. Groups whose objects are cheaper to recreate come first.
     pub(crate) async fn of_statement(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         let engine = self.catalog.engine;
         let is_changed =
@@ -255,8 +264,10 @@ impl<'a> Obstacles<'a> {
     }
 }
 
-/// Returns the statements that drop the views, triggers and policies from `pg_dump` that depend on
-/// some `columns` of a table, or on any part of it if `columns` is `None`.
+/// Returns the statements that drop the views, triggers and policies which depend on the given
+/// `columns` of a table. If `columns` is `None`, any dependency on the table counts.
+///
+/// Only objects that Highwater created from `pg_dump` output are dropped.
 pub(super) async fn dependents(
     store: &mut Store<'_>,
     table: &Table,

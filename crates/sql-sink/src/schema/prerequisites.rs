@@ -11,17 +11,21 @@ use crate::types::Engine;
 
 const ENGINE: Engine = Engine::Postgres;
 
-/// The source's prerequisites under the names that they get in the target. They move with the
-/// tables of their schema. Extensions do not move.
+/// Maps the source's types, functions and sequences to their names in the target.
+///
+/// If a schema's tables are written to a different target schema, these objects move there too.
+/// Extensions do not move.
 #[derive(Default)]
 pub(super) struct Relocation {
-    /// The new reference for each reference that changes.
+    /// A map from an object's name in the source to its name in the target. It has only the names
+    /// that differ.
     moved: BTreeMap<String, String>,
     prerequisites: Vec<Prerequisite>,
 }
 
 impl Relocation {
-    /// Builds the relocation that matches `names`, which has the target table of each source table.
+    /// Computes the target names of the source's types, functions and sequences. `names` maps each
+    /// source table to its target table.
     pub(super) fn new(
         source: &Catalog,
         target: &Catalog,
@@ -57,14 +61,16 @@ impl Relocation {
         Self { prerequisites, ..relocation }
     }
 
-    /// Returns a definition of the source with the target's names for the prerequisites.
+    /// Rewrites an SQL definition from the source so that it refers to types, functions and
+    /// sequences by their target names.
     pub(super) fn apply(&self, definition: &str) -> String {
         self.moved
             .iter()
             .fold(definition.to_owned(), |text, (from, to)| replace_name(&text, from, to))
     }
 
-    /// Returns the prerequisites that the tables need, each after those that it needs itself.
+    /// Returns the types, functions and other objects that `tables` depend on, with dependencies
+    /// listed before their dependents.
     pub(super) fn needed<'a>(&'a self, tables: &[&'a Wanted]) -> Vec<&'a Prerequisite> {
         let mut texts = BTreeSet::new();
         for Wanted { table, .. } in tables {
@@ -96,7 +102,8 @@ impl Relocation {
     }
 }
 
-/// Returns the statements that create the missing prerequisites, their schemas and `schemas`.
+/// Returns the statements that create the `needed` objects that the target lacks. They also create
+/// the schemas of those objects, and the schemas listed in `schemas`.
 pub(super) fn creations(
     target: &Catalog,
     needed: &[&Prerequisite],
@@ -128,7 +135,8 @@ pub(super) fn creations(
     schemas.into_iter().map(schema).chain(objects).collect()
 }
 
-/// Returns the statements that add the source's new enum labels, each at its place.
+/// Returns the statements that add the source's new enum labels to the target's enum types, in the
+/// source's order.
 pub(super) fn new_labels(target: &Catalog, needed: &[&Prerequisite]) -> Vec<Change> {
     let mut changes = Vec::new();
     for own in needed.iter().filter(|own| !own.labels.is_empty()) {

@@ -11,8 +11,8 @@ use crate::record::TableName;
 
 const IS_USER_SCHEMA: &str = "nspname !~ '^pg_' AND nspname <> 'information_schema'";
 
-/// Returns the condition that the row `o` of a catalog table belongs to no extension, and was not
-/// created implicitly with another object.
+/// Returns an SQL condition that excludes objects which belong to an extension or were created
+/// implicitly with another object. It applies to the system table `catalog`, aliased `o`.
 fn is_standalone(catalog: &str) -> String {
     format!(
         "{IS_USER_SCHEMA} AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = '{catalog}'::regclass
@@ -20,7 +20,8 @@ fn is_standalone(catalog: &str) -> String {
     )
 }
 
-/// Returns an expression for the names of the columns whose numbers are in an array.
+/// Returns an SQL expression that converts `numbers`, an array of column numbers of `table`, to a
+/// JSON array of column names.
 fn column_names(table: &str, numbers: &str) -> String {
     format!(
         "(SELECT json_agg(attname ORDER BY place) FROM unnest({numbers}) WITH ORDINALITY u(number, place)
@@ -28,7 +29,8 @@ fn column_names(table: &str, numbers: &str) -> String {
     )
 }
 
-/// Returns an expression for a `COLLATE` clause, which is empty for the type's own collation.
+/// Returns an SQL expression that yields a column's `COLLATE` clause. It yields an empty string if
+/// `collation` is unset or equals `usual`, the type's default.
 fn collate(collation: &str, usual: &str) -> String {
     format!(
         "CASE WHEN {collation} NOT IN (0, {usual}) THEN ' COLLATE ' || {collation}::regcollation ELSE '' END"

@@ -13,7 +13,8 @@ use crate::types::Engine;
 
 /// A session from which definitions are read.
 pub(super) enum Reader<'a> {
-    /// A separate session. PostgreSQL qualifies every name in the definitions that it returns.
+    /// A read-only session, separate from the sink's. In PostgreSQL, the definitions that it
+    /// returns have schema-qualified names.
     Separate(&'a mut ReadOnlySession),
     /// The sink's own session, which also sees the changes of its open transaction.
     Own(&'a mut Target, Engine),
@@ -63,7 +64,8 @@ impl Reader<'_> {
         Ok(Catalog { engine, is_mariadb, default_schema, tables, prerequisites, collations })
     }
 
-    /// Fills `catalog` with the named tables that exist, and with what definitions can refer to.
+    /// Adds to `catalog` the definitions of the tables in `names` that exist. Also adds the objects
+    /// that tables can depend on, such as types and collations.
     pub(super) async fn fill(&mut self, catalog: &mut Catalog, names: &[TableName]) -> Result<()> {
         let names = names.iter().map(|name| catalog.full_name(name)).collect();
         catalog.tables = self.tables(&names).await?;
@@ -74,7 +76,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads the tables that exist. Every name must have a schema.
+    /// Reads the definitions of the tables in `names`, and skips those that do not exist. Every
+    /// name must include a schema.
     pub(super) async fn tables(&mut self, names: &BTreeSet<TableName>) -> Result<Vec<Table>> {
         match self.engine() {
             _ if names.is_empty() => Ok(Vec::new()),
@@ -91,7 +94,7 @@ impl Reader<'_> {
     }
 }
 
-/// Converts the error of a session that reads a catalog.
+/// Converts a database error from reading a catalog to a `ConnectorError`.
 pub(super) fn unreadable_catalog(
     error: highwater_database::Error,
 ) -> highwater_connector::ConnectorError {

@@ -17,12 +17,14 @@ use crate::error::Result;
 use crate::record::TableName;
 use crate::settings::{Settings, WriteMode};
 
-/// The changes that one reconciliation may make.
+/// Options that limit the changes which one comparison of the source and target catalogs may apply.
 #[derive(Clone, Copy)]
 pub(super) struct Scope {
-    /// Whether it adds indexes, constraints and real types. Otherwise it only removes obstacles.
+    /// Whether to add indexes and constraints and to apply the source's column types. If false,
+    /// only definitions that would reject the source's rows are removed.
     pub(super) tightens: bool,
-    /// Whether it skips a table whose columns show that the sink has yet to apply a migration.
+    /// Whether to skip a target table whose columns show that the sink has not yet applied a schema
+    /// change from the source.
     pub(super) skips_lagging: bool,
     pub(super) adds_foreign_keys: bool,
     pub(super) has_column_rules: bool,
@@ -36,13 +38,14 @@ enum Step {
     ForeignKeys,
 }
 
-/// The result of a reconciliation.
+/// The result of applying the source's definitions to the target tables.
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) omissions: Vec<Omission>,
-    /// The references of the prerequisites that the tables need.
+    /// The names of the types, functions and other objects that the tables depend on.
     pub(super) prerequisites: Vec<String>,
-    /// Whether a table was skipped.
+    /// Whether at least one target table was skipped instead of being compared with its source
+    /// table.
     pub(super) is_partial: bool,
 }
 
@@ -65,7 +68,8 @@ impl<'a> Translator<'a> {
     }
 }
 
-/// A managed table with its source table, its present definition and its wanted definition.
+/// A target table that Highwater created, with its source table, its current definition and the
+/// definition that it should have.
 struct Subject<'a> {
     managed: &'a mut Managed,
     source: &'a Table,
@@ -194,8 +198,10 @@ async fn apply_step(
     Ok(())
 }
 
-/// Runs the clauses of one table together, so that it is rewritten once, or separately if the target
-/// rejects that. Returns those that succeeded.
+/// Applies several changes to one table, and returns those that succeeded.
+///
+/// They are first combined in one `ALTER TABLE`, so that the table is rewritten only once. If that
+/// fails, each change runs separately.
 async fn apply_group<'a>(
     runner: &mut Runner<'_>,
     table: &Table,

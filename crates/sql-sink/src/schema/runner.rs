@@ -14,7 +14,8 @@ use crate::sql::literal;
 use crate::target::Target;
 use crate::types::Engine;
 
-/// The mode in which MySQL reads the output of `SHOW CREATE`, and rejects values that do not fit.
+/// The MySQL `sql_mode` for DDL statements. It accepts the output of `SHOW CREATE`, and rejects
+/// values that do not fit their column.
 const SQL_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
 /// The number of attempts at a statement that meets a deadlock or a lock timeout.
@@ -22,7 +23,8 @@ const ATTEMPTS: u32 = 3;
 
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The errors which mean that an object, a primary key, a partition or an identity exists already.
+/// The error codes which report that an object, such as a primary key or a partition, already
+/// exists.
 const DUPLICATE: [&str; 9] = [
     "SQLSTATE 42P06",
     "SQLSTATE 42P07",
@@ -35,7 +37,8 @@ const DUPLICATE: [&str; 9] = [
     "error 1359:",
 ];
 
-/// Runs one DDL statement, whose text follows the conventions of the source's catalog.
+/// Runs one DDL statement in the target. The statement is in the syntax that the source's catalog
+/// prints.
 pub(crate) async fn define(
     target: &mut Target,
     engine: Engine,
@@ -64,7 +67,8 @@ pub(crate) async fn define(
     outcome.and(target.execute("SET sql_mode = @highwater_mode").await).map(drop)
 }
 
-/// Runs statements outside a transaction.
+/// Runs DDL statements in the target outside a transaction, and collects those that the target
+/// rejects.
 pub(super) struct Runner<'a> {
     pub(super) target: &'a mut Target,
     pub(super) settings: &'a Settings,
@@ -91,7 +95,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Takes the lock. Returns false if another session has it and `waits` is false.
+    /// Acquires the lock that serializes changes to the target's schema. Returns false if another
+    /// session holds the lock and `waits` is false.
     pub(super) async fn lock(&mut self, waits: bool) -> Result<bool> {
         let sql = match self.settings.engine() {
             Engine::Postgres => format!("SELECT pg_try_advisory_lock({})::int", self.lock_name()),
@@ -147,8 +152,10 @@ impl<'a> Runner<'a> {
         self.rejected.push(change.clone().omitted(Reason::Rejected(error.what.clone())));
     }
 
-    /// Creates objects unless they exist. Rejected statements are repeated while others succeed,
-    /// because they may depend on those.
+    /// Runs the statements that create objects, and ignores objects that already exist.
+    ///
+    /// A rejected statement may depend on a later one. Rejected statements are therefore retried
+    /// until a round makes no progress.
     pub(super) async fn create_all(&mut self, mut changes: Vec<Change>) -> Result<()> {
         loop {
             let (mut failed, mut has_progress) = (Vec::new(), false);

@@ -18,9 +18,11 @@ use crate::types::Engine;
 pub(super) struct Script {
     /// The statements that `highwater replicate` runs before it starts the pipeline.
     pub(super) before: Vec<Change>,
-    /// The tables that `before` creates, each with its source table.
+    /// The target tables that are created before the pipeline starts, each with the name of its
+    /// source table.
     pub(super) tables: Vec<Created>,
-    /// The statements with which the sink is expected to create the other tables.
+    /// The statements that the sink is expected to run itself, for tables that are not created
+    /// before the pipeline starts.
     pub(super) by_sink: Vec<Change>,
     pub(super) after: Vec<Change>,
     pub(super) at_cutover: Vec<Change>,
@@ -28,8 +30,8 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// Plans the tables that the target lacks. `links` is true if foreign keys need not wait for
-    /// the cut-over.
+    /// Plans the creation of the tables that the target lacks. If `links` is true, foreign keys are
+    /// created after the initial snapshot instead of at the cut-over.
     pub(super) fn of_tables(translator: &Translator<'_>, others: &[Other], links: bool) -> Self {
         let (target, mut script) = (translator.target, Self::default());
         let (mut tables, mut all_wanted, mut foreign_keys) = (Vec::new(), Vec::new(), Vec::new());
@@ -91,8 +93,8 @@ impl Script {
         script
     }
 
-    /// Plans the views, routines and triggers. `created` has the references of those that exist
-    /// already as prerequisites.
+    /// Adds the source's views, routines and triggers to the script. `created` names the objects
+    /// that are already created because tables depend on them.
     pub(super) fn add_others(
         &mut self,
         translator: &Translator<'_>,
@@ -146,7 +148,7 @@ impl Script {
         }
     }
 
-    /// Takes all statements from the output of `pg_dump`.
+    /// Builds the script from the objects in the output of `pg_dump`.
     pub(super) fn of_dump(entries: &[Entry], links: bool) -> Self {
         let mut script = Self::default();
         for entry in entries {
@@ -165,7 +167,8 @@ impl Script {
         script
     }
 
-    /// Returns the omissions, including what waits for the cut-over.
+    /// Returns the source objects that are not created in the target, including those that are
+    /// postponed until the cut-over.
     pub(super) fn all_omissions(&self) -> Vec<Omission> {
         let postponed = self.at_cutover.iter().filter(|change| change.kind != "comment");
         postponed
@@ -174,7 +177,7 @@ impl Script {
             .collect()
     }
 
-    /// Returns the statements as a script for the target's own client.
+    /// Formats the statements as an SQL script that `psql` or `mysql` can run.
     pub(super) fn text(&self, engine: Engine) -> String {
         let mut text = String::new();
         let parts = [
@@ -197,8 +200,10 @@ impl Script {
     }
 }
 
-/// Returns true if a table can be created from the source's catalog alone. The columns or the key
-/// of any other table depend on its records, so that the sink must create it.
+/// Returns true if the target table can be created before the pipeline starts, from the source's
+/// catalog alone.
+///
+/// Otherwise its columns or key depend on the change records, and the sink must create it.
 fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableName) -> bool {
     let is_stored =
         |name: &String| source.column(name).is_some_and(|column| column.generated.is_empty());
@@ -210,8 +215,10 @@ fn is_created_early(translator: &Translator<'_>, source: &Table, name: &TableNam
         && name.table.len() <= 63
 }
 
-/// Returns a column as `CREATE TABLE` has it. The parts that the target can reject, without the
-/// whole table having to fail, follow after the first copy.
+/// Returns the column definition to use in the initial `CREATE TABLE`.
+///
+/// It omits default and identity clauses that could make the whole statement fail. Those are added
+/// after the initial snapshot.
 fn first_form(engine: Engine, source: &Table, wanted: &Column) -> Column {
     let mut column = wanted.clone();
     if engine == Engine::Postgres {

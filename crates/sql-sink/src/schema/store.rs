@@ -12,13 +12,14 @@ use crate::record::{TableName, source_table};
 use crate::sql::{created_row, literal};
 use crate::target::Target;
 
-/// The stored facts about a pipeline that the sink's settings lack.
+/// The pipeline-wide state of schema copying, which is stored in the target's `highwater_tables`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Pipeline {
-    /// Whether `highwater replicate` found no rule that excludes or masks a column.
+    /// Whether all source columns are replicated, because `highwater replicate` found no rule that
+    /// excludes or masks one.
     pub(super) has_all_columns: bool,
-    /// The objects that came from `pg_dump`, by `Entry::key`.
+    /// The objects that Highwater created from `pg_dump` output, each as `KIND SCHEMA.NAME`.
     pub(super) dumped: BTreeSet<String>,
     /// The routines and views, as `SCHEMA.NAME`, that the target had before the dump was applied.
     /// They are never replaced.
@@ -28,9 +29,10 @@ pub(super) struct Pipeline {
 /// A target table that Highwater has created.
 pub(super) struct Managed {
     pub(super) source: TableName,
-    /// The table's name in the sink, which may lack a schema.
+    /// The target table's name as the sink uses it. The schema may be omitted.
     pub(super) name: TableName,
-    /// The columns whose values records deliver. Empty until the table's first record.
+    /// The names of the columns that appear in the table's change records. Empty until the first
+    /// record arrives.
     pub(super) delivered: Vec<String>,
     pub(super) created: Created,
 }
@@ -60,7 +62,8 @@ impl Store<'_> {
         self.target.store_row("'+'", &serde_json::to_string(pipeline).unwrap_or_default()).await
     }
 
-    /// Returns what Highwater has created for a table, or `None` if the table is the user's.
+    /// Returns the record of the indexes and other objects that Highwater created for `table`.
+    /// Returns `None` if the user created the table.
     pub(super) async fn created(&mut self, table: &TableName) -> Result<Option<Created>> {
         let rows = self.rows(&format!("= {}", created_row(table))).await?;
         Ok(rows.values().find_map(|json| serde_json::from_str(json).ok()))

@@ -2,7 +2,8 @@
 
 use sha2::{Digest as _, Sha256};
 
-/// Splits MySQL's text at separators outside quotes and parentheses. Empty parts are left out.
+/// Splits MySQL DDL text at each separator that is outside quotes and parentheses. Empty parts are
+/// omitted.
 pub(super) fn split(text: &str, is_separator: impl Fn(char) -> bool) -> Vec<&str> {
     let (mut parts, mut start, mut depth) = (Vec::new(), 0, 0_u32);
     let (mut quote, mut is_escaped) = (None, false);
@@ -77,7 +78,7 @@ pub(super) fn mentions(text: &str, name: &str) -> bool {
     positions(text, name).next().is_some()
 }
 
-/// Replaces each mention of the name `from`.
+/// Replaces the name `from` with `to` in SQL text, except where `from` is part of a longer name.
 pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
     let (mut result, mut done) = (String::new(), 0);
     for at in positions(text, from) {

@@ -14,7 +14,8 @@ use crate::types::{ColumnType, Engine, SqlType, declare};
 /// The number of utf8mb4 characters that fit into an InnoDB index.
 const INDEX_CHARACTERS: u32 = 768;
 
-/// The databases and the settings that determine the definitions in the target.
+/// Derives the definitions of target tables from their source tables, using both catalogs and the
+/// sink's settings.
 pub(super) struct Translator<'a> {
     pub(super) source: &'a Catalog,
     pub(super) target: &'a Catalog,
@@ -32,7 +33,8 @@ pub(super) struct Translator<'a> {
 #[derive(Default)]
 pub(super) struct Wanted {
     pub(super) table: Table,
-    /// The PostgreSQL enum types and sequences that stand in for MySQL's column attributes.
+    /// The PostgreSQL enum types and sequences to create for the table's MySQL `ENUM` and
+    /// `AUTO_INCREMENT` columns.
     pub(super) prerequisites: Vec<Prerequisite>,
     pub(super) omissions: Vec<Omission>,
 }
@@ -48,8 +50,8 @@ impl Wanted {
     }
 }
 
-/// Returns a column with a built-in type and an exact collation, which holds every value that
-/// `column` holds.
+/// Returns a version of `column` that accepts all its values but uses only a built-in type and a
+/// collation that compares exactly.
 pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
     let declared = match target.engine {
         _ if !column.is_custom => &column.declared,
@@ -82,7 +84,8 @@ impl Translator<'_> {
         self.write_mode == WriteMode::Mirror
     }
 
-    /// Returns the table that the sink creates from the records of a source table.
+    /// Predicts the definition of the target table that the sink will create from the change
+    /// records of `source`.
     pub(super) fn predicted(&self, source: &Table, name: &TableName) -> Table {
         let (from, to) = (self.source.engine, self.target.engine);
         let is_delivered = |column: &&Column| from == Engine::MySql || column.generated.is_empty();
@@ -203,7 +206,8 @@ impl Translator<'_> {
         Some(column)
     }
 
-    /// Returns a column with the name and type of a source column of the same engine.
+    /// Returns a target column with the same name and type as `source`. Used when the source and
+    /// the target have the same engine.
     fn copied_type(&self, source: &Column) -> Column {
         let is_known = |name: &str| self.target.collations.iter().any(|known| known == name);
         let collation = match source.collation.strip_prefix(" COLLATE ") {
@@ -223,7 +227,8 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns a column with the type that the sink has chosen, or with an enum for a source enum.
+    /// Returns the target column for a source column of another engine. It keeps the type that the
+    /// sink chose, unless the source column is an enum.
     fn translated_type(&self, source: &Column, actual: &Column, wanted: &mut Wanted) -> Column {
         let (engine, mut column) = (self.target.engine, plain(self.target, actual));
         if !actual.is_custom {
@@ -269,7 +274,8 @@ impl Translator<'_> {
         column
     }
 
-    /// Makes a column number new rows. Returns false if the target's engine cannot do that for it.
+    /// Makes `column` auto-incrementing, with `AUTO_INCREMENT`, an identity clause or a sequence.
+    /// Returns false if the target's engine does not allow that for this column.
     fn add_counter(&self, column: &mut Column, wanted: &mut Wanted) -> bool {
         let engine = self.target.engine;
         match (engine, ColumnType::parse(engine.into(), &column.declared).kind) {
@@ -361,8 +367,10 @@ impl Translator<'_> {
         Ok(wanted)
     }
 
-    /// Returns the part of a MySQL index for one column. MySQL indexes only a prefix of long text,
-    /// and a unique prefix would reject values that the source accepts.
+    /// Returns the entry for `column` in the column list of a MySQL index.
+    ///
+    /// MySQL can index only a prefix of long text. A unique index on a prefix would reject values
+    /// that the source accepts.
     fn index_part(&self, source: &Table, index: &Object, column: &Column) -> Option<String> {
         let name = Engine::MySql.quoted(&column.name);
         if !["text", "blob"].iter().any(|end| column.declared.ends_with(end)) {
@@ -381,7 +389,8 @@ impl Translator<'_> {
     }
 }
 
-/// Returns a PostgreSQL object in the schema of a table, named `TABLE_SUFFIX`.
+/// Returns a PostgreSQL helper object for `table`, such as a sequence. It is in the table's schema,
+/// and its name is the table's name followed by `_` and `suffix`.
 fn companion(table: &TableName, kind: &str, suffix: &str) -> Prerequisite {
     let name =
         TableName { table: short_name(&format!("{}_{suffix}", table.table)), ..table.clone() };

@@ -11,16 +11,16 @@ use std::hash::{BuildHasher as _, RandomState};
 use super::Binding;
 use crate::record::{Action, Cell, Row, TableName};
 
-/// Number of a table's existing steps (groups of changes that share a statement) that a change
-/// tries to join before it starts a new one.
+/// The maximum number of existing statement groups that are searched for one that a row change can
+/// join. If none fits, the change starts a new group.
 const CANDIDATES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verb {
     Insert,
     Upsert,
-    /// Updates a row by its key. `moves` is true if the key changes, and `inserts` is true if a
-    /// missing row is inserted.
+    /// Updates a row that is found by its key. `moves` is true if the update changes the key.
+    /// `inserts` is true if the row is inserted when it does not exist.
     Update {
         moves: bool,
         inserts: bool,
@@ -54,7 +54,8 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the columns that identify the old row.
+    /// Returns the indexes of the columns that are compared to find the target row to update or
+    /// delete.
     pub(super) fn matched(&self) -> Vec<usize> {
         match (self.verb, self.rows.first()) {
             (Verb::UpdateOne | Verb::DeleteOne, Some((old, _))) => present(old).collect(),
@@ -62,8 +63,8 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the quoted names of the columns that are not used to find the old row, because the
-    /// record lacks their values.
+    /// Returns the quoted names of the columns for which the old row image has no value, so that
+    /// they cannot help to find the target row.
     ///
     /// If several target rows match and differ in these columns, no row is changed.
     pub(super) fn unmatched(&self) -> Vec<&str> {
@@ -78,14 +79,16 @@ impl Step<'_> {
         self.columns.iter().copied().filter(is_stored).collect()
     }
 
-    /// Returns the columns that an update may change. Key columns change only if the row moves.
+    /// Returns the indexes of the columns that an update may change. Key columns are included only
+    /// if the update changes the row's key.
     pub(super) fn changed(&self) -> Vec<usize> {
         let moves = matches!(self.verb, Verb::Update { moves: true, .. });
         let may_change = |at: &usize| moves || !self.binding.shape.key.contains(at);
         self.inserted().into_iter().filter(may_change).collect()
     }
 
-    /// Returns the columns that an update sets. An identity column rejects even its own value.
+    /// Returns the indexes of the columns in an update's `SET` clause. Identity columns are
+    /// omitted, because they reject any assignment.
     pub(super) fn assigned(&self) -> Vec<usize> {
         self.changed().into_iter().filter(|at| !self.binding.is_identity(*at)).collect()
     }
@@ -119,11 +122,13 @@ fn verb_and_rows<'a>(binding: &Binding, action: &'a Action) -> Option<(Verb, &'a
 #[derive(Default)]
 struct TableOrder {
     shape: Option<u64>,
-    /// The indexes of the steps that use the table's current column layout, in ascending order.
+    /// The indexes, in ascending order, of the statement groups (`Step`s) that use this table's
+    /// current column layout.
     steps: Vec<usize>,
 }
 
-/// Groups row changes into steps. Actions that concern a whole table are ignored.
+/// Groups row changes into steps, each of which can be applied with one kind of statement.
+/// Table-wide actions, such as a truncate, are ignored.
 pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
     let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::new());
     let (mut tables, mut last_linked) =

@@ -1,4 +1,5 @@
-//! Writes the statements that repeat a source's foreign key action on a child table.
+//! Builds the SQL that replays a foreign key action, such as `ON DELETE CASCADE`, on a child table
+//! in the target.
 
 use super::whole_row::Values;
 use super::{Column, Table, join, typed_literal};
@@ -8,7 +9,8 @@ use crate::types::{Engine, SqlType};
 /// The values of a foreign key's columns in one row, as text in the target's syntax.
 pub(crate) type KeyValues = Vec<String>;
 
-/// A target table, and its columns that refer to a parent table.
+/// A child table in the target, with the foreign key columns by which its rows refer to a parent
+/// table.
 pub(crate) struct ChildRows<'a> {
     pub(crate) engine: Engine,
     pub(crate) table: &'a Table,
@@ -31,7 +33,8 @@ impl ChildRows<'_> {
         }
     }
 
-    /// Returns the statement that stores `values` in the referring columns. `None` is NULL.
+    /// Returns the `UPDATE` that sets the foreign key columns to `values` in the child rows of
+    /// `parents`. A value of `None` means NULL.
     pub(crate) fn set(&self, parents: &[KeyValues], values: &[Option<String>]) -> String {
         let assignments = join(self.columns.iter().zip(values), ", ", |(column, value)| {
             let value = value.as_ref().map(|text| typed_literal(self.engine, column, text));
@@ -65,8 +68,10 @@ impl ChildRows<'_> {
         parents.iter().any(|parent| self.columns.iter().zip(parent).all(may_equal))
     }
 
-    /// Returns the query for up to `limit` distinct values of the columns `wanted` in the rows that
-    /// refer to one of `parents`. Rows with a NULL in these columns are left out.
+    /// Returns a query for the distinct values of the `wanted` columns in the child rows of
+    /// `parents`.
+    ///
+    /// The query returns at most `limit` rows, and skips rows with a NULL in those columns.
     pub(crate) fn select(&self, parents: &[KeyValues], wanted: &[&Column], limit: usize) -> String {
         let list = join(wanted, ", ", |column| match (self.engine, column.kind) {
             (Engine::MySql, SqlType::Binary(_)) => {
@@ -81,16 +86,16 @@ impl ChildRows<'_> {
         format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
     }
 
-    /// Returns true if a referring column is text that the target may compare more strictly than the
-    /// source does.
+    /// Returns true if a foreign key column has a text type whose collation in the target may be
+    /// stricter than in the source, for example case-sensitive.
     pub(crate) fn has_strict_text(&self) -> bool {
         self.columns.iter().any(|column| {
             is_text(column) && (self.engine == Engine::Postgres || column.detail.contains("_bin"))
         })
     }
 
-    /// Returns the query for a row that refers to one of `parents` if case and trailing spaces are
-    /// ignored, and that has none of the values in `exact`.
+    /// Returns a query for a child row that matches one of `parents` only when case and trailing
+    /// spaces are ignored. Rows whose foreign key value is in `exact` are excluded.
     pub(crate) fn near_match(&self, parents: &[KeyValues], exact: &[KeyValues]) -> String {
         let loose = self.any_of(parents, |column, sql| match is_text(column) {
             true => format!("lower(rtrim({sql}))"),

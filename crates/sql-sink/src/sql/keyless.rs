@@ -18,8 +18,11 @@ struct Effect<'a> {
     new: Option<&'a Row>,
 }
 
-/// Returns the steps for the net effect of one table's changes. Returns `None` if the table has a
-/// key, if the changes have different shapes, or if an old row lacks a value.
+/// Reduces the changes to a table without a key to their net effect, and groups them into
+/// statements.
+///
+/// Returns `None` if the table has a key, if the changes have different column layouts, or if an
+/// old row lacks a value.
 pub(crate) fn net_steps<'a>(
     engine: Engine,
     changes: &[(&'a Binding, &'a Action)],

@@ -32,20 +32,23 @@ pub(crate) use highwater_database::standard_literal as literal;
 use crate::record::TableName;
 use crate::types::Engine;
 
-/// The name of a PostgreSQL table while it moves to another schema, within one transaction.
+/// The temporary name that a PostgreSQL table has while a transaction moves it to another schema.
 const MOVING: &str = "highwater_moving";
 
-/// The meaning of a statement's row count.
+/// The way in which the sink interprets the number of rows that a statement affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Count {
     Ignored,
-    /// The count is the number of rows that were inserted without some of their values.
+    /// The statement's row count is the number of rows that it inserted with some column values
+    /// missing.
     Incomplete,
-    /// The count is the number of matched rows in a table without a key. Zero means that the row to
-    /// update or delete was not found.
+    /// The statement's row count is the number of rows that it matched in a table without a key.
+    /// Zero means that the row to update or delete was not found.
     Found(u64),
-    /// The count is the number of rows that were deleted because a key change moves another row to
-    /// their key, or that were replaced because an identity column changed.
+    /// The statement's row count is the number of rows that it deleted as a side effect.
+    ///
+    /// A row is deleted if a key change gives its key to another row, or if it must be reinserted
+    /// to change an identity column.
     Displaced,
 }
 
@@ -76,11 +79,12 @@ pub(crate) trait Dialect {
     /// snapshot is running.
     fn statements<'a>(self, step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>>;
 
-    /// Returns the statements that remove all rows of the tables, or those that satisfy a table's
-    /// condition in `scopes`. In PostgreSQL the tables may refer to each other.
+    /// Returns the statements that delete all rows of `tables`. If a table has a condition in
+    /// `scopes`, only the matching rows are deleted.
     ///
-    /// `TRUNCATE` is not used, because it would commit in MySQL, and in PostgreSQL show an empty
-    /// table to older transactions.
+    /// In PostgreSQL the tables may have foreign keys to each other. `TRUNCATE` is not used,
+    /// because it commits the transaction in MySQL. In PostgreSQL it would show an empty table to
+    /// older transactions.
     fn clear(self, tables: &[&str], scopes: &[Option<String>], is_soft: bool) -> Vec<String>;
 }
 
@@ -132,14 +136,14 @@ pub(crate) fn typed_literal(engine: Engine, column: &Column, text: &str) -> Stri
     }
 }
 
-/// Returns the literal name of the `highwater_tables` row that lists what Highwater has created for
-/// a table.
+/// Returns, as an SQL literal, the key of the `highwater_tables` row that lists the objects which
+/// Highwater created for `table`.
 pub(crate) fn created_row(table: &TableName) -> String {
     literal(&format!("+{table}"))
 }
 
-/// Returns the statement that moves a table's [`created_row`] to the table's new name, or deletes it
-/// if `to` is `None`.
+/// Returns the statement that updates the bookkeeping row (see [`created_row`]) of a renamed table.
+/// If `to` is `None`, the statement deletes the row.
 pub(crate) fn move_created(connector: &str, from: &TableName, to: Option<&TableName>) -> String {
     let row =
         format!("connector = {} AND target_table = {}", literal(connector), created_row(from));

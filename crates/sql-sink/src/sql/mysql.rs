@@ -128,9 +128,11 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     statements
 }
 
-/// Returns the `ON DUPLICATE KEY` clause of an upsert. MySQL would also update a row that conflicts
-/// in another unique index, or only under a case-insensitive collation. In that case the clause
-/// forces error 1242 with a subquery that returns two rows.
+/// Returns the `ON DUPLICATE KEY UPDATE` clause of an upsert.
+///
+/// MySQL also applies this clause to a row with a different key, if that row conflicts in another
+/// unique index or under a case-insensitive collation. To protect such a row, the clause
+/// deliberately raises error 1242 with a subquery that returns two rows.
 fn on_duplicate(step: &Step<'_>) -> String {
     let (key, quoted) = (&step.binding.shape.key, |at: usize| step.binding.quoted(at));
     let is_same = join(key, " AND ", |at| {

@@ -7,16 +7,17 @@ use serde_json::{Number, Value};
 
 use super::{join, literal};
 
-/// The most digits that a double always holds exactly.
+/// The maximum number of decimal digits that a double always represents exactly.
 const EXACT_DIGITS: usize = 15;
 
-/// Returns an SQL expression for a document.
+/// Returns a MySQL expression that builds the JSON `document` without changing any of its numbers.
 pub(super) fn expression(document: &str) -> String {
     let parsed = serde_json::from_str(document).ok().filter(has_fragile_number);
     parsed.map_or_else(|| literal(document), |value| format!("CAST({} AS JSON)", built(&value)))
 }
 
-/// Returns the value of a number that the JSON parser might change.
+/// Returns `number` as a double if MySQL's JSON parser might change its last digit, and `None`
+/// otherwise.
 fn fragile(number: &Number) -> Option<f64> {
     let text = number.as_str();
     let is_long = text.bytes().filter(u8::is_ascii_digit).count() > EXACT_DIGITS;

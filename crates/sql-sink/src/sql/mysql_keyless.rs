@@ -7,7 +7,8 @@ use super::{Column, Count, Statement, Step, Verb, join};
 use crate::record::Row;
 use crate::types::SqlType;
 
-/// The most different rows that one scan looks for. Each candidate row is compared with all of them.
+/// The maximum number of distinct rows that one table scan searches for. The limit exists because
+/// MySQL compares each scanned row with all of them.
 const ROWS_PER_SCAN: usize = 1_000;
 
 /// Returns true if comparing a column with this value can use an index, and cannot fail because
@@ -20,7 +21,8 @@ fn is_searchable(column: &Column, text: &str) -> bool {
     }
 }
 
-/// Returns a value as its column stores it. A char column drops trailing spaces.
+/// Returns the value of column `at` of `row` as MySQL stores it. For example, a `char` column drops
+/// trailing spaces.
 fn stored(step: &Step<'_>, row: &Row, at: usize) -> String {
     match step.binding.column(at).filter(|column| column.declared.starts_with("char")) {
         Some(_) => format!("RTRIM({})", compared(step, row, at)),
@@ -41,7 +43,8 @@ fn equals(step: &Step<'_>, old: &Row) -> String {
     })
 }
 
-/// Returns a condition that an index can answer, and that at least the given rows satisfy.
+/// Returns an SQL condition that narrows the search for `rows` by using an index. The condition may
+/// also match other rows.
 fn candidates(step: &Step<'_>, rows: &[&Row]) -> String {
     let listed = |at: usize| {
         let (column, name) = (step.binding.column(at)?, step.binding.quoted(at));
@@ -87,12 +90,14 @@ pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> State
     }
 }
 
-/// The deletes of different rows that share a scan. A first query counts the copies of each row,
-/// because one statement can only delete all copies.
+/// Deletes several rows of a MySQL table without a key in one table scan.
+///
+/// The table may contain identical rows, and the combined `DELETE` would remove all of them. A
+/// query therefore counts the duplicates first.
 pub(crate) struct BulkDelete<'s, 'a> {
     step: &'s Step<'a>,
     rows: Vec<&'a Row>,
-    /// The number of copies to delete of each row.
+    /// For each entry of `rows`, the number of identical table rows to delete.
     wanted: Vec<u64>,
 }
 
@@ -120,7 +125,8 @@ impl<'s, 'a> BulkDelete<'s, 'a> {
         groups
     }
 
-    /// Returns a query for the index of each row that exists, and its number of copies.
+    /// Returns a query that counts the table rows equal to each row to delete. Each result row has
+    /// an index into `rows` and the count.
     pub(crate) fn census(&self) -> String {
         let case =
             |(at, row): (usize, &&Row)| format!(" WHEN {} THEN {at}", equals(self.step, row));
@@ -132,8 +138,8 @@ impl<'s, 'a> BulkDelete<'s, 'a> {
         )
     }
 
-    /// Returns the deletes, given the result of [`Self::census`]. A row of which some copies must
-    /// remain needs its own statement.
+    /// Returns the `DELETE` statements, given the duplicate counts from the [`Self::census`] query.
+    /// A row gets a separate statement if only some of its duplicates are to be deleted.
     pub(crate) fn statements(&self, census: &[Vec<String>]) -> Vec<Statement<'a>> {
         let counted =
             |row: &Vec<String>| Some((row.first()?.parse().ok()?, row.last()?.parse().ok()?));

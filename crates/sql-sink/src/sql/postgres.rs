@@ -158,8 +158,8 @@ fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>>
     statements
 }
 
-/// Returns the statement that gives new values to the identity columns of rows with a key, or
-/// `None` if the step cannot change such a column.
+/// Returns the statement that changes the values of identity columns in a table with a key. Returns
+/// `None` if these row changes cannot affect an identity column.
 fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
     let identities = step.changed().into_iter().filter(|at| step.binding.is_identity(*at));
     let differs = |at| format!("t.{} <> {}", step.binding.quoted(at), value(step, 'n', at));
@@ -170,8 +170,10 @@ fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
     Some(source.statement(replacement(step, &found), Count::Displaced))
 }
 
-/// Returns a statement that deletes rows and inserts their new versions, because no update can set
-/// a column that is GENERATED ALWAYS AS IDENTITY. `found` joins `s` with the rows.
+/// Returns a statement that updates rows by deleting and reinserting them. `UPDATE` cannot set a
+/// column that is `GENERATED ALWAYS AS IDENTITY`.
+///
+/// `found` is the SQL that joins the parameter table `s` with the rows to replace.
 fn replacement(step: &Step<'_>, found: &str) -> String {
     let Binding { name, rows, table, .. } = step.binding;
     let stored = || table.columns.iter().filter(|column| !column.is_generated);
@@ -189,9 +191,11 @@ fn replacement(step: &Step<'_>, found: &str) -> String {
     )
 }
 
-/// Returns the statement that updates or deletes rows of a table without a key: one row for each
-/// old row. Values are compared as text, because types such as `json` and `point` have no equality
-/// operator. The columns that have one are also compared by value, so that an index can be used.
+/// Returns the statement that updates or deletes rows of a table without a key. It changes one
+/// table row for each old row image.
+///
+/// Values are compared as text, because types such as `json` and `point` have no equality operator.
+/// Columns that have such an operator are also compared by value, so that an index can be used.
 fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     let (table, matched) = (&step.binding.rows, step.matched());
     let is_update = step.verb == Verb::UpdateOne;
@@ -208,7 +212,8 @@ fn change_without_key<'a>(step: &Step<'a>) -> Statement<'a> {
     source.statement(sql, Count::Found(step.rows.len() as u64))
 }
 
-/// Returns an old value as its column stores it.
+/// Returns an SQL expression that casts the old row's value of column `at` to the target column's
+/// type.
 fn old_value(step: &Step<'_>, at: usize) -> String {
     format!("s.o{at}::{}", step.binding.column(at).map_or("text", |column| &column.declared))
 }
@@ -220,7 +225,8 @@ fn is_searchable(step: &Step<'_>, at: usize) -> bool {
         && step.rows.iter().all(|(old, _)| old[at].text().is_some())
 }
 
-/// Returns a query for the address of a row that equals the step's only old row.
+/// Returns a query for the physical location (`tableoid` and `ctid`) of one table row that equals
+/// the old row. Used when the statement applies a single change.
 fn one_row(source: &Source<'_, '_>) -> String {
     let Source { step, old: matched, .. } = *source;
     let equal = |at: &usize| {
@@ -242,8 +248,8 @@ fn one_row(source: &Source<'_, '_>) -> String {
     format!("SELECT m.tableoid AS part, m.ctid AS place, s.* FROM {rows}, {candidates} LIMIT 1")
 }
 
-/// Returns a query for the address of a different row for each old row. It pairs the nth copy of an
-/// old row with the nth equal row of the table.
+/// Returns a query that finds the physical location of a matching table row for each old row.
+/// Identical old rows are matched with different table rows.
 fn many_rows(source: &Source<'_, '_>) -> String {
     let Source { step, old: matched, .. } = *source;
     let stored = |at: &usize| format!("m.{}", step.binding.quoted(*at));

@@ -65,7 +65,8 @@ impl SnapshotKeys {
         format!("k.table_id = {} AND k.key_hash = {}", self.table_id, self.hash)
     }
 
-    /// Returns the statement that stores the hashes of all rows, or of those that satisfy `scope`.
+    /// Returns the statement that stores the key hash of every row in the target table when a
+    /// snapshot begins. `scope` is an optional SQL condition that limits the rows.
     pub(crate) fn record(&self, scope: Option<&str>) -> String {
         let Self { connector_id, table_id, hash, table } = self;
         format!(
@@ -78,13 +79,14 @@ impl SnapshotKeys {
         format!("DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {}", self.table_id)
     }
 
-    /// Returns the statement that discards the hashes of a table, given by its quoted name, or of a
-    /// partition, given by its id.
+    /// Returns the statement that deletes the key hashes stored for a snapshot. `name` is a quoted
+    /// table name or a partition's id.
     pub(crate) fn discard_named(connector: &str, name: &str) -> String {
         format!("DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {}", table_id(connector, name))
     }
 
-    /// Returns the statement that lets a running snapshot continue under the table's new name.
+    /// Returns the statement that reassigns the stored key hashes to a table's new name, so that a
+    /// running snapshot survives the rename.
     pub(crate) fn renaming(
         engine: Engine,
         connector: &str,

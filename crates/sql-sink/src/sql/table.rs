@@ -26,10 +26,11 @@ pub(crate) const MARKER: &str = "highwater:";
 /// for a new table with the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Marker {
-    /// In PostgreSQL, the OID of the sink's table `highwater_tables`. A different value shows that
-    /// a restore has changed all OIDs, so table OIDs cannot be compared.
+    /// In PostgreSQL, the OID of the sink's bookkeeping table `highwater_tables`. If this OID
+    /// changes, the database was restored, and older table OIDs are meaningless.
     pub(crate) scope: String,
-    /// PostgreSQL's OID of the table. In MySQL, the table's comment if the sink wrote it.
+    /// The value that identifies the table: its OID in PostgreSQL, or in MySQL the table comment
+    /// that the sink wrote.
     pub(crate) table: String,
 }
 
@@ -45,7 +46,8 @@ impl Marker {
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) kind: SqlType,
-    /// The type with its sizes. For a domain, its base type.
+    /// The column's SQL type with its length or precision, such as `varchar(20)`. For a domain,
+    /// this is the base type.
     pub(crate) declared: String,
     /// Engine-specific details of the column's definition.
     ///
@@ -96,7 +98,8 @@ pub(crate) struct Table {
     pub(crate) is_linked: bool,
     /// The clause of ALTER TABLE that drops the primary key, and the key's columns.
     pub(crate) primary_key: Option<(String, Vec<String>)>,
-    /// Whether other tables inherit from this table. Their rows do not belong to it.
+    /// Whether other PostgreSQL tables inherit from this table. Statements must then use `ONLY` to
+    /// exclude the rows of those tables.
     pub(crate) is_inherited: bool,
     pub(crate) marker: Marker,
 }
@@ -125,18 +128,21 @@ pub(crate) struct Binding {
     pub(crate) table: Arc<Table>,
     /// The table's name, quoted.
     pub(crate) name: String,
-    /// The table reference that [`Table::rows`] returns.
+    /// The table's quoted name for use in `UPDATE`, `DELETE` and `SELECT`. It starts with `ONLY` if
+    /// other tables inherit from the table.
     pub(crate) rows: String,
     /// The target column and its quoted name for each of the shape's columns. `None` for a column
     /// that is not written.
     columns: Vec<Option<(String, Column)>>,
-    /// For each column, the limit of the target type that a source value could exceed, if there is
-    /// one.
+    /// For each column, a limit of the target type that a source value could exceed, such as the
+    /// number of decimal places. `None` if there is no such limit.
     limits: Vec<Option<Limit>>,
-    /// Whether a unique index covers exactly the key.
+    /// Whether the target table has a unique index on exactly the key columns of the records.
     pub(crate) has_unique_key: bool,
-    /// The stored list of the source partition's key values, to which each write adds its values.
-    /// Set only for a partition whose rows are identified by such a list.
+    /// The list of partition key values that belong to the source partition. Each write adds the
+    /// values of its rows.
+    ///
+    /// Set only if the target cannot evaluate the partition's bounds.
     pub(crate) list: Option<ValueList>,
 }
 
@@ -190,7 +196,8 @@ impl Binding {
         Err(stop(code::TABLE, what, remedy))
     }
 
-    /// Returns the quoted columns that identify a row: a unique key of the table, or else the records' key.
+    /// Returns the quoted names of the columns that identify a target row. These are a unique key
+    /// of the table if it has one, and otherwise the key columns of the records.
     pub(super) fn identity(&self, engine: Engine) -> Vec<String> {
         match self.table.keys.first() {
             Some(key) => key.iter().map(|column| engine.quoted(column)).collect(),
@@ -249,8 +256,10 @@ impl Binding {
             && self.shape.key.iter().all(is_exact)
     }
 
-    /// Converts a row's values to the types of their target columns. In an old row of a table with
-    /// a key, only the key is kept. Returns the number of values that each rule converted.
+    /// Converts a row's values to the types of their target columns. Returns the number of values
+    /// that each `convert.*` setting changed.
+    ///
+    /// If the row is an old row image and the table has a key, only the key values are kept.
     pub(crate) fn fit(
         &self,
         settings: &Settings,
@@ -407,8 +416,8 @@ pub(crate) fn addition(
     format!("ALTER TABLE {} ADD COLUMN {definition}", engine.qualified(&table.name))
 }
 
-/// Returns the statement that creates a table. `collation` is the clause for text columns, and
-/// `token` makes the table's [`Marker`] unique in MySQL.
+/// Returns the `CREATE TABLE` statement for a shape. `collation` is the clause for text columns. In
+/// MySQL, `token` goes into the table comment that identifies the table.
 pub(crate) fn creation(
     engine: Engine,
     collation: &str,

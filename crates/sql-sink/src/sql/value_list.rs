@@ -49,8 +49,8 @@ impl ValueList {
         )
     }
 
-    /// Returns the indexes of the partition key's columns, or `None` if the rows of `step` lack one
-    /// of them.
+    /// Returns the indexes of the partition key columns in the rows of `step`, or `None` if the
+    /// rows lack one of those columns.
     pub(super) fn indexes(&self, step: &Step<'_>) -> Option<Vec<usize>> {
         let columns = &step.binding.shape.columns;
         let index = |id: &String| {
@@ -59,8 +59,8 @@ impl ValueList {
         self.columns.iter().map(index).collect()
     }
 
-    /// Returns the statement that adds `values` to the list, in two parts. The caller puts the
-    /// table expression of the FROM clause between them.
+    /// Returns the beginning and the end of a statement that adds partition key `values` to the
+    /// stored list. The caller inserts the `FROM` clause's table expression between the two parts.
     pub(super) fn addition(&self, engine: Engine, values: &[String]) -> [String; 2] {
         let Self { list_id, partition_id, .. } = self;
         let hash = row_hash(engine, values);

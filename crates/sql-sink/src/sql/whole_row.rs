@@ -1,4 +1,4 @@
-//! Reads a row of the target as text, and inserts it again.
+//! Builds the SQL that reads a complete target row as text, and that inserts the row again later.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::types::{Engine, SqlType};
 /// A row's values by the names of the target's columns. `None` is NULL.
 pub(crate) type Values = BTreeMap<String, Option<String>>;
 
-/// Marks a value that is not NULL, because a query returns NULL as an empty text.
+/// The prefix that the query adds to each non-NULL value. Without it, NULL and an empty string
+/// would look the same in the result.
 const PRESENT: char = '=';
 
 fn stored_columns(table: &Table) -> impl Iterator<Item = &Column> {
@@ -18,7 +19,7 @@ fn stored_columns(table: &Table) -> impl Iterator<Item = &Column> {
 }
 
 impl Binding {
-    /// Returns the values that a row has in the given columns.
+    /// Returns the values of `row` at the indexes `columns`, keyed by target column name.
     pub(crate) fn values(&self, row: &Row, columns: impl Iterator<Item = usize>) -> Values {
         let value = |at: usize| {
             let column = self.column(at).filter(|_| row[at] != Cell::Missing)?;
@@ -41,7 +42,8 @@ fn has_key(engine: Engine, table: &Table, key: &Values) -> String {
     join(table.columns.iter().filter_map(equal), " AND ", |condition| condition)
 }
 
-/// Returns a query for the row with a key. [`parse`] reads its result.
+/// Returns a query that selects all values of the target row identified by `key`. [`parse`] decodes
+/// the result.
 pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
     let text = |column: &Column| {
         let name = format!("t.{}", engine.quoted(&column.name));
@@ -60,7 +62,7 @@ pub(crate) fn select(engine: Engine, table: &Table, key: &Values) -> String {
     format!("SELECT {fields} FROM {} t WHERE {condition} FOR UPDATE", table.rows(engine))
 }
 
-/// Converts a row of the query from [`select`].
+/// Decodes a result row of the [`select`] query into values keyed by column name.
 pub(crate) fn parse(table: &Table, fields: &[String]) -> Values {
     let value = |(column, field): (&Column, &String)| {
         (column.name.clone(), field.strip_prefix(PRESENT).map(str::to_owned))
@@ -79,8 +81,10 @@ pub(crate) fn insert(engine: Engine, table: &Table, values: &Values) -> String {
     )
 }
 
-/// Returns the statement that keeps a running snapshot from deleting the row with a key.
-/// `table_id` identifies the snapshot's hashes.
+/// Returns the statement that marks the row identified by `key` as seen by the running snapshot.
+/// The row is then not deleted when the snapshot ends.
+///
+/// `table_id` is the table's id in `highwater_snapshot_keys`.
 pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -> Option<String> {
     let columns = table.keys.first()?.iter().map(|name| format!("t.{}", engine.quoted(name)));
     let hash = row_hash(engine, &columns.collect::<Vec<_>>());

@@ -48,15 +48,15 @@ pub(crate) struct Checkpoint {
     pub(crate) topic_id: Option<String>,
     /// The offset of the next record to apply. `None` until the first commit.
     pub(crate) next_offset: Option<i64>,
-    /// The offset and the timestamp of the last record with a value. They are used to detect a
-    /// restored log.
+    /// The offset and timestamp of the last applied record that was not a tombstone. They are used
+    /// to detect that the topic was restored from a backup.
     pub(crate) last_record: Option<(i64, i64)>,
     pub(crate) marks: DedupState,
     /// The fencing epoch. It increases whenever a task claims the partition, and only that task can
     /// store the checkpoint.
     epoch: i64,
-    /// The number of times that this checkpoint was committed. A different number in the target
-    /// means that the target was restored from a backup.
+    /// The number of times that this checkpoint has been committed. If the target later shows a
+    /// different number, the target was restored from a backup.
     pub(crate) commits: i64,
 }
 
@@ -247,8 +247,8 @@ impl Target {
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }
 
-    /// Invalidates all running snapshots, so that they neither delete rows nor mark a table as
-    /// matching its source again.
+    /// Invalidates all running snapshots. When an invalidated snapshot ends, it deletes no rows and
+    /// does not clear the warning that its table differs from the source.
     pub(crate) async fn void_snapshots(&mut self) -> Result<()> {
         self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
         self.note_skipped_records().await

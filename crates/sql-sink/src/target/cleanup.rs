@@ -14,7 +14,8 @@ use crate::settings::Settings;
 use crate::sql::{Binding, Statement, literal};
 use crate::types::Engine;
 
-/// Statements that delete rows, or mark them as deleted.
+/// Statements that remove target rows for which the source ran no `DELETE`, such as rows that a
+/// snapshot did not contain. They must not affect other tables.
 pub(crate) struct Cleanup<'a> {
     pub(crate) tables: &'a [&'a Binding],
     pub(crate) statements: &'a [Statement<'a>],
@@ -29,10 +30,10 @@ struct Link {
     removal: String,
     /// The table that a delete changes through this link. Empty for a trigger or a rule.
     reaches: String,
-    /// Whether PostgreSQL's counts of changed rows can miss the changes made through this link, as
-    /// with a trigger that runs at commit.
+    /// Whether changes made through this foreign key or trigger can be missing from PostgreSQL's
+    /// statistics of changed rows. A trigger that runs at commit is an example.
     is_unmeasured: bool,
-    /// Whether `session_replication_role` disables the link.
+    /// Whether setting `session_replication_role` disables this foreign key, trigger or rule.
     can_suspend: bool,
 }
 
@@ -50,8 +51,10 @@ enum Outcome<'a> {
     RolledBack(&'a Link),
 }
 
-/// SQL common table expressions that list the tables whose rows are being removed, and their
-/// partitions. Partitions that are the target of another source table are excluded.
+/// SQL common table expressions that list the tables from which rows are being removed, and their
+/// partitions.
+///
+/// A partition is excluded if a different source table is replicated to it.
 const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
     tree AS (SELECT id FROM named UNION SELECT relid FROM named, pg_partition_tree(id)),
     copies AS (SELECT id FROM tree JOIN pg_catalog.pg_class c ON c.oid = id
@@ -60,8 +63,11 @@ const OWN: &str = "WITH named AS (SELECT unnest(ARRAY[{tables}]) AS id),
             WHERE target_table IN (relname::text, nspname || '.' || relname))),
     own AS (TABLE tree EXCEPT TABLE copies)";
 
-/// Lists the links through which a delete can reach other tables. Bits 8 and 16 of `tgtype` are
-/// DELETE and UPDATE. A soft delete is an update.
+/// A query for the foreign keys, triggers, rules and partitions through which a delete can change
+/// other tables.
+///
+/// Bits 8 and 16 of `tgtype` mean DELETE and UPDATE. UPDATE matters because a soft delete is an
+/// update.
 const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT current_setting('track_counts')::boolean,
     can_suspend FROM (
     SELECT 1, format('partition %s, which is the copy of another source table,', id),
@@ -85,9 +91,11 @@ const LINKS: &str = "SELECT description, removal, reaches, is_late OR NOT curren
 const ENABLED: &str =
     "CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END";
 
-/// A query for the number of rows that this transaction has changed in each table. The tables being
-/// cleaned up are summed under an empty name. PostgreSQL does not count a TRUNCATE or writes to a
-/// foreign table, so the query lists the locks that they take.
+/// A query for the number of rows that this transaction has changed in each table. The tables whose
+/// rows are being removed are summed under an empty name.
+///
+/// PostgreSQL does not count a `TRUNCATE` or writes to a foreign table, so the query also lists the
+/// locks that those operations take.
 const CHANGED_ROWS: &str =
     "SELECT CASE WHEN is_own THEN '' WHEN relid IN (TABLE copies) THEN relid::regclass::text
             ELSE coalesce(pg_partition_root(relid), relid::regclass)::text END,
@@ -268,8 +276,10 @@ fn names(cleanup: &Cleanup<'_>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the error for a cleanup that would change other rows through `link`. `grant` is the
-/// statement that lets the sink suspend the link, or empty.
+/// Returns the error for a row removal that would change another table through the foreign key or
+/// trigger `link`.
+///
+/// `grant` is the `GRANT` statement that would let the sink disable the link, or an empty string.
 fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> ConnectorError {
     let what = format!(
         "removing old rows of {} would also change other rows, because {} acts on them",

@@ -1,5 +1,5 @@
-//! Recognizes violations of constraints, suspends foreign keys, and stores the rows that wait for a
-//! unique value.
+//! Handles constraint violations in the target. It classifies the errors, suspends foreign key
+//! checks, and stores rows that are postponed after a unique violation.
 
 use highwater_connector::{ConnectorError, Retry, TopicPartition};
 use serde::Serialize;
@@ -12,14 +12,17 @@ use crate::error::{Result, code, stop};
 use crate::sql::literal;
 use crate::types::Engine;
 
-/// The message for MySQL's error 1242, which the guard of an upsert raises.
+/// The message that replaces MySQL's error 1242. The sink's upsert raises that error deliberately
+/// if it would overwrite a row with a different key.
 pub(super) const OTHER_ROW: &str =
     "another row has the same value in a unique index, or a key that its collation treats as equal";
 
-/// The size of the parts in which waiting rows are stored. MySQL's `text` holds 65,535 bytes.
+/// The maximum size in bytes of one chunk of the JSON that stores postponed rows. The JSON is split
+/// because MySQL's `text` holds only 65,535 bytes.
 const PART_BYTES: usize = 60_000;
 
-/// A kind of constraint that a record can violate only because of the order of changes.
+/// A kind of constraint that a valid record can violate temporarily, because the target applies
+/// changes in a different order than the source checked them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Violation {
     /// A unique index or an exclusion constraint.
@@ -39,7 +42,8 @@ impl Violation {
     }
 }
 
-/// Returns the part of a row's name in `highwater_tables` that identifies a topic partition.
+/// Returns the text that identifies a topic partition in the keys of the bookkeeping table
+/// `highwater_tables`.
 fn partition_id(partition: &TopicPartition) -> String {
     base16ct::lower::encode_string(&Sha256::digest(partition.to_string())[..16])
 }
@@ -74,7 +78,8 @@ impl Target {
         format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{pattern}'")
     }
 
-    /// Reads the time and the rows that [`Self::store_waiting_rows`] stored.
+    /// Reads the rows of a topic partition that were postponed after a unique violation. Also
+    /// returns the time of the partition's last snapshot record.
     pub(crate) async fn waiting_rows<T: DeserializeOwned>(
         &mut self,
         partition: &TopicPartition,
@@ -94,8 +99,11 @@ impl Target {
         Ok((time.parse().unwrap_or(0), rows))
     }
 
-    /// Replaces a partition's waiting rows, and the time of its last snapshot record. The rows of
-    /// `highwater_tables` whose names begin with `!` exist only while rows wait.
+    /// Stores the rows of a topic partition that are postponed after a unique violation, and the
+    /// time of its last snapshot record. Replaces what was stored before.
+    ///
+    /// The rows are kept in `highwater_tables`, under keys that begin with `!`. Those keys exist
+    /// only while rows are postponed.
     pub(crate) async fn store_waiting_rows<T: Serialize + Sync>(
         &mut self,
         partition: &TopicPartition,

@@ -1,7 +1,9 @@
-//! Stores the reason that a table differs from its source, until a complete snapshot repairs it.
+//! Tracks whether each target table differs from its source table, and why. A complete snapshot
+//! clears the difference.
 //!
-//! A state is an extra row of `highwater_tables`, named `#` and the table. Version 0.2.0 ignores
-//! such rows, and an upgrade needs no privilege to create or alter a table.
+//! Each table's state is an extra row of `highwater_tables`, whose key is `#` followed by the
+//! table's name. Release 0.2.0 ignores such rows, and an upgrade needs no privilege to create or
+//! alter a table.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +15,13 @@ use crate::error::Result;
 use crate::record::{Partition, Shape, TableName};
 use crate::sql::literal;
 
-/// The reason that a target table differs from its source table. A later variant outranks an
-/// earlier one.
+/// The reason that a target table differs from its source table. If several reasons apply, the
+/// variant that is declared last is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Defect {
-    /// The source skipped a change, or a change lacked values or matched no row.
+    /// The target table missed a change. The source skipped it, its record lacked values, or it
+    /// matched no target row.
     MissedChanges,
     /// A schema change left the table without values that only a snapshot can supply.
     Unfilled,
@@ -38,15 +41,16 @@ enum Snapshot {
     /// it.
     AwaitingTable,
     Running,
-    /// The snapshot is running, but rows that it has delivered have missed a foreign key action.
+    /// The snapshot is running, but a foreign key action could not be replayed on rows that the
+    /// snapshot may already have delivered.
     Outdated,
 }
 
 /// An event that affects whether a target table is known to match its source table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
-    /// The sink has written to the target table. Used only with settings under which the sink does
-    /// not record each target table's source table.
+    /// The sink has written to the target table. This event is used only if the sink's settings do
+    /// not make it record the table's source table.
     Written,
     /// The sink wrote the table earlier, but the table no longer exists.
     Missing,
@@ -58,8 +62,9 @@ pub(crate) enum CopyEvent {
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
     MissedChange,
-    /// A foreign key action could not be repeated. A running snapshot does not repair that, because
-    /// it may have passed the rows.
+    /// A foreign key action from the source could not be replayed on the target table. A snapshot
+    /// that is already running cannot repair this, because it may have read the affected rows
+    /// earlier.
     MissedAction,
     Unfilled,
     /// The target table no longer lacks values, because the source has dropped all the columns
@@ -67,7 +72,8 @@ pub(crate) enum CopyEvent {
     Filled,
 }
 
-/// The target table name under which a `CopyState` is stored, and the name of the source table.
+/// The names that identify a table's replication state (`CopyState`): the target table and its
+/// source table.
 pub(crate) struct CopyName {
     pub(crate) table: TableName,
     pub(crate) source: Option<String>,
@@ -80,8 +86,8 @@ impl From<&Partition> for CopyName {
 }
 
 impl Shape {
-    /// Returns the name under which the table's `CopyState` is stored. Source partitions that share
-    /// a target table each have their own state.
+    /// Returns the name under which the sink stores whether this table matches its source. Each
+    /// source partition has its own name, even if partitions share a target table.
     pub(crate) fn copy_name(&self) -> CopyName {
         let source = self.source.as_ref().map(|(_, table)| table.clone());
         self.partition()
@@ -92,7 +98,7 @@ impl Shape {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CopyState {
-    /// The source table, by which `highwater replicate` finds the state.
+    /// The name of the source table. `highwater replicate` looks up the state by this name.
     source: Option<String>,
     pub(crate) is_written: bool,
     pub(crate) defect: Option<Defect>,

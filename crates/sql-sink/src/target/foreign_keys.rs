@@ -7,8 +7,8 @@ use crate::sql::{Dialect as _, literal};
 use crate::types::Engine;
 
 impl Target {
-    /// Returns the statements that drop the foreign keys which use one of a table's `columns`. The
-    /// table's own keys are included only if `with_own` is true.
+    /// Returns the statements that drop the foreign keys which involve any of a table's `columns`.
+    /// Foreign keys defined on the table itself are included only if `with_own` is true.
     pub(crate) async fn foreign_key_removals(
         &mut self,
         name: &TableName,

@@ -13,7 +13,8 @@ use crate::record::TableName;
 use crate::sql::{Dialect as _, Marker, SnapshotKeys, literal, move_created};
 use crate::types::Engine;
 
-/// The most bytes of JSON in one row. MySQL's `text` holds 65,535.
+/// The maximum size in bytes of the JSON stored in one row of `highwater_tables`. MySQL's `text`
+/// type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
 
 /// Returns the name prefix of the `highwater_tables` rows that store one `Mapping`. Its JSON is
@@ -114,8 +115,10 @@ impl Target {
         self.move_state(table, None, None).await
     }
 
-    /// Returns the present name of the table with this marker. MySQL is not searched, because
-    /// `CREATE TABLE ... LIKE` copies its markers.
+    /// Finds a PostgreSQL table by its OID (`marker`), and returns its current name.
+    ///
+    /// MySQL tables are not searched. Their marker is a table comment, which `CREATE TABLE ...
+    /// LIKE` duplicates.
     pub(crate) async fn find_marker(&mut self, marker: &Marker) -> Result<Option<TableName>> {
         if self.engine() == Engine::MySql {
             return Ok(None);

@@ -41,7 +41,8 @@ pub(crate) struct Target {
     /// True if the list of target tables that differ from their source has changed since the writer
     /// last published it in the status.
     pub(crate) has_new_defects: bool,
-    /// True if the schema in the URL replaces the schemas of the source's tables.
+    /// Whether all tables are written to the schema named in `connection.url`, regardless of their
+    /// schema in the source.
     pub(crate) has_url_schema: bool,
 }
 
@@ -155,10 +156,11 @@ impl Target {
             .ok_or_else(|| retry(code::INTERRUPTED, format!("table {name} was dropped")))
     }
 
-    /// Fails with a retryable error if another table has begun to inherit from one of these tables
-    /// since their definitions were read.
+    /// Fails with a retryable error if one of `tables` has gained an inheriting table since the
+    /// sink read its definition.
     ///
-    /// With `checks_links`, also fails if a table has gained its first foreign key or trigger.
+    /// If `checks_links` is true, also fails if a table has gained its first foreign key or
+    /// trigger.
     pub(crate) async fn check_descriptions(
         &mut self,
         bindings: &[&Binding],
@@ -189,8 +191,8 @@ impl Target {
     }
 }
 
-/// Rewords an error from the shared connection code, whose messages name a source connector's
-/// configuration keys.
+/// Rewrites a connection error for the sink. The original message names the configuration keys of a
+/// source connector, which do not apply here.
 fn not_connected(error: ConnectorError) -> ConnectorError {
     let reworded = |text: &str| {
         text.replace("database.ssl.truststore", "ssl-ca")

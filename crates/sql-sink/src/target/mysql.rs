@@ -22,8 +22,10 @@ const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0
 /// slow. TCP keepalive detects a dead server.
 const ANSWER_TIMEOUT: Duration = Duration::from_hours(24);
 
-/// The numbers of the errors that a value or a constraint causes. 1242 comes from the guard of an
-/// upsert, and 1644 from a trigger's `SIGNAL`.
+/// The MySQL error numbers that indicate a bad value or a constraint violation.
+///
+/// The sink's upsert raises 1242 deliberately to avoid overwriting another row. A trigger's
+/// `SIGNAL` raises 1644.
 const BAD_VALUE: [u16; 21] = [
     1048, 1062, 1118, 1138, 1242, 1264, 1265, 1292, 1300, 1364, 1366, 1367, 1406, 1416, 1525, 1644,
     1690, 3140, 3141, 3819, 4025,
@@ -224,8 +226,8 @@ fn refers_to(name: &TableName) -> String {
     format!("{side} = {schema} AND referenced_table_name = {table}")
 }
 
-/// Returns a query for the tables that have gained a foreign key or trigger since they were
-/// described.
+/// Returns a query for those `tables` that have gained a foreign key or trigger since the sink read
+/// their definitions.
 pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
     let unlinked = tables.iter().filter(|table| !table.is_linked);
     let parents = unlinked.map(|table| refers_to(&table.name)).collect::<Vec<_>>().join(" OR ");
@@ -246,8 +248,8 @@ pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
     tables.iter().map(query).collect::<Vec<_>>().join(" UNION ALL ")
 }
 
-/// Returns a query for the triggers that a delete or a soft delete fires. Its rows have the format
-/// of the links in `cleanup`.
+/// Returns a query for the triggers that a delete or a soft delete on the table fires. Each result
+/// row describes one `cleanup::Link`.
 pub(super) fn removal_triggers(name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!(

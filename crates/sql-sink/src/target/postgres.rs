@@ -17,10 +17,10 @@ use crate::settings::Settings;
 use crate::sql::{Column, Dialect as _, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
-/// The most prepared statements that a session keeps.
+/// The maximum number of prepared statements that a session caches.
 const MAX_PREPARED: usize = 1_000;
 
-/// The most statements that are sent before their answers are read.
+/// The maximum number of statements that are sent to the server before their responses are read.
 const PIPELINE: usize = 500;
 
 /// Age at which a prepared statement is prepared again. Otherwise PostgreSQL would keep an outdated
@@ -73,11 +73,13 @@ impl Postgres {
         Ok(session)
     }
 
-    /// Sets the search path that the URL names. Returns true if the URL's schema replaces the schemas
-    /// of the source's tables, which JDBC's `currentSchema` and the default schema never do.
+    /// Sets the session's `search_path` from `connection.url`. Returns true if all tables are to be
+    /// written to the URL's schema, regardless of their source schema.
     ///
-    /// Release 0.2.0 ignored the parameter `schema`, so a sink that has a checkpoint on the default
-    /// search path keeps that path.
+    /// Returns false for JDBC's `currentSchema` parameter and for the default schema.
+    ///
+    /// Release 0.2.0 ignored the `schema` parameter. A sink that already has a checkpoint on the
+    /// default search path therefore keeps that path.
     pub(super) async fn select_schema(&mut self, settings: &Settings) -> Result<bool> {
         const HOLDER: &str = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
             WHERE c.oid = to_regclass('highwater_offsets') AND has_table_privilege(c.oid, 'SELECT')";
@@ -233,8 +235,9 @@ fn first<const N: usize>(rows: Rows) -> Option<[String; N]> {
     rows.into_iter().next()?.try_into().ok()
 }
 
-/// Returns a query for the tables whose inheritance has changed since they were described. With
-/// `checks_links`, it also finds those that have gained a foreign key or trigger.
+/// Returns a query for those `tables` whose inheritance has changed since the sink read their
+/// definitions. If `checks_links` is true, it also finds tables that have gained a foreign key or
+/// trigger.
 pub(super) fn changed_tables(tables: &[&Table], checks_links: bool) -> String {
     let row = |table: &&Table| {
         let name = literal(&Engine::Postgres.qualified(&table.name));

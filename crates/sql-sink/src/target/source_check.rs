@@ -1,8 +1,8 @@
-//! Recognises a target table that is the source table of its records.
+//! Detects a sink that is about to write to the very table from which its records were captured.
 //!
-//! Records do not identify their server, and a copy on another server often has the source's names.
-//! So a table counts as the source only if the record also appears to come from the target's own
-//! log.
+//! Matching names are not enough, because a replica on another server often has the same names, and
+//! records do not identify their server. The record's log position must also appear to come from
+//! the target server's own log.
 
 use highwater_connector::{ConnectorError, Retry};
 
@@ -102,8 +102,8 @@ impl Target {
     }
 }
 
-/// A query for the replication slots from which a connector can have read position `$1`. A slot
-/// that another program is reading, such as a subscriber, does not count.
+/// A query for the target's replication slots from which a source connector could have read the LSN
+/// `$1`. Slots in use by another program, such as a subscriber, are excluded.
 const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_catalog.pg_stat_activity ON pid = active_pid
     WHERE database = current_database() AND pg_current_wal_insert_lsn() - '0/0' >= $1
     AND coalesce(application_name ~* '^(highwater|debezium)', true)";
@@ -111,7 +111,8 @@ const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_
 const VARIABLES: &str =
     "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'log_bin_basename')";
 
-/// A query for the binary log readers on the sink's own host. Replicas are on other hosts.
+/// A query for the MySQL sessions that read the binary log from the same host as the sink. Replicas
+/// are assumed to run on other hosts.
 const LOCAL_READERS: &str =
     "SELECT 1 FROM information_schema.processlist r, information_schema.processlist own
     WHERE r.command LIKE 'Binlog Dump%' AND own.id = CONNECTION_ID()

@@ -8,7 +8,8 @@ use num_bigint::BigUint;
 use super::fit::{keeps_numbers, significant};
 use super::{Engine, SqlType as T};
 
-/// A conversion rule, whose uses the status counts.
+/// A kind of value conversion that a `convert.*` setting enables. The connector's status shows how
+/// often each was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rule {
     ZeroDate,
@@ -18,7 +19,8 @@ pub(crate) enum Rule {
     Boolean,
 }
 
-/// The name of the status fact for each [`Rule`], in the order of the variants.
+/// The name under which the connector's status reports each conversion [`Rule`]'s count, in the
+/// order of the variants.
 const FACTS: [&str; 5] = [
     "converted_zero_dates",
     "converted_nul_characters",
@@ -27,7 +29,7 @@ const FACTS: [&str; 5] = [
     "converted_booleans",
 ];
 
-/// The number of values that each rule has converted.
+/// The number of values that each conversion rule (`convert.*` setting) has changed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Conversions([u64; FACTS.len()]);
 
@@ -36,7 +38,8 @@ impl Conversions {
         self.0[rule as usize] += 1;
     }
 
-    /// Returns the name of each rule's status fact, with its count.
+    /// Returns each conversion counter with its name in the connector's status, such as
+    /// `converted_zero_dates`.
     pub(crate) fn facts(self) -> impl Iterator<Item = (&'static str, u64)> {
         FACTS.into_iter().zip(self.0)
     }
@@ -48,7 +51,8 @@ impl std::ops::AddAssign for Conversions {
     }
 }
 
-/// The value that a rule stores in place of the source's value. `None` is NULL.
+/// The result of a conversion rule: the value to store instead of the source's value. `None` is
+/// NULL.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Converted {
     pub(crate) rule: Rule,
@@ -59,15 +63,18 @@ pub(crate) struct Converted {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Unconverted {
     pub(crate) reason: &'static str,
-    /// The rule as `key=value`. `None` if no rule applies to this column.
+    /// The setting that would convert the value, such as `convert.zero.dates=null`. `None` if no
+    /// setting can convert it for this column.
     pub(crate) setting: Option<&'static str>,
-    /// The rule's effect as an imperative, such as "store NULL instead".
+    /// A phrase for the error message that says what the suggested setting would do, such as "store
+    /// NULL instead".
     pub(crate) effect: &'static str,
 }
 
 type Outcome = Result<Option<Converted>, Unconverted>;
 
-/// The facts about a target column that decide whether a value needs a rule.
+/// The properties of a target column that determine whether a value must be converted before it is
+/// stored.
 #[derive(Clone, Copy)]
 pub(crate) struct Destination<'a> {
     pub(crate) engine: Engine,
@@ -91,8 +98,10 @@ const fn no_rule(reason: &'static str) -> Outcome {
     Err(Unconverted { reason, setting: None, effect: "" })
 }
 
-/// Converts a value of type `source` that the column cannot hold. Returns `None` if the value needs
-/// no rule. A key is never converted, because two keys could become equal.
+/// Applies the `convert.*` settings to a value of type `source` that the target column cannot hold.
+/// Returns `None` if no conversion is needed.
+///
+/// Key columns are never converted, because two different keys could become equal.
 pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<'_>) -> Outcome {
     let rules = if column.is_key { &Rules::default() } else { rules };
     let is_date = matches!(column.kind, T::Date | T::Timestamp(_) | T::ZonedTimestamp(_));
@@ -267,14 +276,15 @@ fn decimal(
     }
 }
 
-/// Returns the first `kept` of some digits, rounded half up. There are more than `kept` digits.
+/// Rounds a string of decimal digits half up to its first `kept` digits. `digits` must be longer
+/// than `kept`.
 fn rounded(digits: &str, kept: i64) -> String {
     let parts = usize::try_from(kept).ok().and_then(|kept| digits.split_at_checked(kept));
     let Some((head, tail)) = parts else { return "0".to_owned() };
     (head.parse::<BigUint>().unwrap_or_default() + u32::from(tail >= "5")).to_string()
 }
 
-/// Prints the number whose last `scale` digits are its fraction.
+/// Formats a number from its sign and digits, with a decimal point before the last `scale` digits.
 fn with_point(sign: &str, digits: &str, scale: usize) -> String {
     let padded = "0".repeat((scale + 1).saturating_sub(digits.len())) + digits;
     let (whole, fraction) = padded.split_at(padded.len() - scale);
@@ -286,7 +296,8 @@ mod tests {
     use super::*;
     use crate::types::ColumnType;
 
-    /// Converts a value, and follows each printed rule. Returns the last rule and the stored value.
+    /// Converts a value with the setting that the conversion error suggests. Returns that setting's
+    /// value and the converted text.
     fn followed(engine: Engine, declared: &str, text: &str) -> (&'static str, String) {
         let (declared, is_nullable) = (declared.trim_end_matches('!'), !declared.ends_with('!'));
         let kind = ColumnType::parse(engine.into(), declared).kind;

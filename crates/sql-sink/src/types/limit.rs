@@ -24,7 +24,8 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    /// Returns the limit of a column, or of the items of an array.
+    /// Returns the limit that a column of the type `declared` enforces silently, if it has one. For
+    /// an array type, returns the limit of its elements.
     pub(crate) fn of(engine: Engine, declared: &str) -> Option<Self> {
         let (name, sizes, _) = split(declared.trim_end_matches("[]"));
         let (first, last) = (name.split(' ').next()?, name.rsplit(' ').next()?);

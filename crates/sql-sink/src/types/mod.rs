@@ -1,5 +1,5 @@
-//! Column types without a dialect: how each database's types map to them, how a target declares
-//! them, and whether a value fits. Uses no other folder.
+//! Engine-independent column types. This module parses source types, chooses target types, and
+//! checks whether a value fits a column.
 
 mod convert;
 mod declare;
@@ -30,8 +30,8 @@ pub(crate) enum SqlType {
     Float32,
     Float64,
     Date,
-    /// A time of day. The number is the count of fractional-second digits, as in the timestamp and
-    /// interval variants.
+    /// A time of day, with this many fractional-second digits. The timestamp and interval variants
+    /// use their number in the same way.
     Time(u32),
     Timestamp(u32),
     ZonedTimestamp(u32),

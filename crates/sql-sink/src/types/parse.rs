@@ -12,7 +12,8 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// Reads the envelope's `source.connector`.
+    /// Returns the kind of database for the `source.connector` field of a change event, such as
+    /// `postgresql`.
     pub(crate) fn of_connector(name: &str) -> Option<Self> {
         Some(match name {
             "postgresql" => Self::Postgres,

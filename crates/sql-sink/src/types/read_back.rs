@@ -8,11 +8,12 @@ use super::{SqlType as T, Unfit};
 
 const CHANGED: Unfit = Unfit::Other("it would read back in another form");
 
-/// Rejects text that a column of type `target` would print differently after storing it.
+/// Rejects a value that would read back differently from a column of type `target`, such as `01` in
+/// an integer column.
 ///
-/// If `is_described` is false, the source type is unknown, and the text may be a converter's
-/// encoding, such as `1.50` for a decimal. Only numbers with leading zeros, a plus sign or spaces
-/// are then rejected.
+/// If `is_described` is false, the source type is unknown. The text may then be a converter's
+/// encoding, such as `1.50` for a decimal. In that case only numbers with leading zeros, a plus
+/// sign or spaces are rejected.
 pub(crate) fn reads_back(
     text: &str,
     (source, target): (T, T),

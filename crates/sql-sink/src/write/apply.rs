@@ -1,4 +1,5 @@
-//! Applies entries inside the open transaction, and finds the record that the target rejects.
+//! Applies queued records within the open target transaction. If the target rejects a batch, finds
+//! the record that caused the error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -34,24 +35,27 @@ pub(super) struct Applier {
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
     /// This cache is cleared after a rollback.
     snapshots: HashMap<i64, bool>,
-    /// The row and gap counts of the open target transaction.
+    /// The counts of written rows and of changes that the source skipped, for the open target
+    /// transaction.
     pub(super) counts: Counts,
     is_committed: bool,
     /// The stored mapping of each source table, by its id.
     pub(super) mappings: BTreeMap<String, Mapping>,
-    /// The id of the source table at which the last search for dropped and recreated target tables
-    /// ended. The next search continues after this id.
+    /// The cursor of the periodic search for dropped and recreated target tables: the id of the
+    /// last source table that was checked.
     pub(super) last_checked: String,
     /// The statements of the current schema change that PostgreSQL has not committed.
     pub(super) statements: Vec<String>,
     pub(super) follower: Follower,
-    /// The statements that remove what has rejected a record. They run after the rollback.
+    /// DDL statements that remove the constraint or other definition which made the target reject a
+    /// record. They run after the transaction is rolled back.
     pub(super) removals: Option<Vec<String>>,
-    /// The rows that wait for a unique value, or `None` if no row may wait.
+    /// The rows that are postponed because they violate a unique index. `None` if postponing rows
+    /// is disabled.
     pub(super) waiting: Option<Waiting>,
 }
 
-/// The category of an entry, which determines the entries that can be applied together with it.
+/// The category of a queued record. Only records of the same category are applied together.
 #[derive(PartialEq, Eq)]
 enum Kind {
     Rows,
@@ -94,11 +98,12 @@ impl Applier {
         }
     }
 
-    /// Finds the target table of each change in `batch`. Stops at the first change that needs a
+    /// Looks up the target table of each change in `batch`. Stops at the first change that needs a
     /// schema change, and returns its index.
     ///
-    /// `is_open` is true if a target transaction has already begun. Otherwise a permanent error is
-    /// stored with its entry, so that earlier entries are still applied.
+    /// `is_open` is true if a target transaction has already begun. If it has not, a permanent
+    /// error is stored in the failing entry instead of being returned, so that earlier entries are
+    /// still applied.
     pub(super) async fn bind_all(
         &mut self,
         batch: &mut [Entry],
@@ -307,8 +312,8 @@ impl Applier {
         SnapshotKeys::of(self.settings.engine(), &self.settings.connector, binding)
     }
 
-    /// Returns the table's `SnapshotKeys` if a snapshot is running, that is, if keys are stored for
-    /// the table.
+    /// Returns the SQL fragments that track which rows a snapshot has delivered, or `None` if no
+    /// snapshot of the table is running.
     pub(super) async fn running_snapshot(
         &mut self,
         binding: &Binding,
@@ -323,7 +328,8 @@ impl Applier {
         Ok(Some(keys).filter(|keys| self.snapshots.get(&keys.table_id) == Some(&true)))
     }
 
-    /// Applies a record that signals the beginning or end of a snapshot, or a gap.
+    /// Applies a control record, which reports that a snapshot began or ended, or that the source
+    /// skipped a change.
     async fn mark(&mut self, entry: &Entry) -> Result<()> {
         let Some(Change { shape, action, .. }) = &entry.change else { return Ok(()) };
         let event = match action {
@@ -430,8 +436,8 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
     Some(Box::new(ConnectorError { remedy, ..bad_record(what) }))
 }
 
-/// Turns a bad-record error into a table error, which `errors.tolerance` cannot skip. It is for
-/// failures that no single record caused.
+/// Converts a bad-record error to a table error, so that `errors.tolerance` cannot skip it. Used
+/// for failures that no single record caused.
 pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
     ConnectorError {
         code: if error.code == code::RECORD { code::TABLE } else { error.code },

@@ -17,26 +17,28 @@ use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 use crate::sql::{Binding, ChildRows, Column, KeyValues, Statement, Table};
 use crate::target::{CopyEvent, CopyName};
 
-/// The most parent rows that one statement names.
+/// The maximum number of parent rows that one SQL statement lists.
 const PARENTS_PER_STATEMENT: usize = 500;
 
-/// The most rows of intermediate tables whose keys are held in memory for one group of changes.
+/// The maximum number of child row keys that are kept in memory while following multi-level foreign
+/// key cascades for one group of changes.
 const MAX_FOLLOWED_ROWS: usize = 1_000_000;
 
-/// One foreign key's action on the rows that refer to some parent rows.
+/// A foreign key action to replay: the delete or update of the child rows that refer to the given
+/// parent rows.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Effect {
-    /// The key's index in [`Cascades::keys`].
+    /// The index of the foreign key in [`Cascades::keys`].
     key: usize,
-    /// The referenced values of the parent rows.
+    /// For each parent row, its values in the columns that the foreign key references.
     parents: Vec<KeyValues>,
     /// The new values of the referring columns, or `None` if the child rows are deleted.
     values: Option<Vec<Option<String>>>,
 }
 
 impl Effect {
-    /// Returns the action of a key for parent rows that are deleted, or whose referenced columns get
-    /// the values `new`. Returns `None` if the key has no action for that.
+    /// Returns the action that a foreign key takes when `parents` are deleted, or updated to the
+    /// values `new`. Returns `None` if the foreign key has no action for that change.
     fn of(
         cascades: &Cascades,
         key: usize,
@@ -56,7 +58,8 @@ impl Effect {
 /// The target table of a foreign key's child table.
 struct Child {
     table: Arc<Table>,
-    /// `None` if the sink has written the table only before the source had ids.
+    /// The child table's stored column mapping. `None` if the sink last wrote the table before the
+    /// source supplied table ids.
     mapping: Option<Mapping>,
     name: CopyName,
 }
@@ -76,7 +79,8 @@ impl Child {
         (!columns.is_empty()).then_some(columns)
     }
 
-    /// Returns `None` if the sink cannot find the rows that refer to a parent row.
+    /// Returns the builder of SQL statements for the child rows of the foreign key `key`. Returns
+    /// `None` if the foreign key's columns cannot be found in the target table.
     fn rows(&self, settings: &Settings, key: &ForeignKey) -> Option<ChildRows<'_>> {
         let columns = self.columns(settings, &key.source.columns)?;
         let is_soft = settings.write_mode == WriteMode::SoftDelete;
@@ -84,20 +88,23 @@ impl Child {
     }
 }
 
-/// The work that remains after the child rows of a group of changes have been found.
+/// The statements that replay the foreign key actions of a group of changes, and the foreign keys
+/// that cannot be replayed.
 #[derive(Default)]
 struct Plan {
-    /// The statements, each before those that its changes cause.
+    /// The statements that delete or update child rows. A statement precedes those for the next
+    /// level of the cascade.
     statements: Vec<Statement<'static>>,
-    /// The indexes of the keys whose actions cannot be repeated.
+    /// The indexes of the foreign keys whose actions cannot be replayed in the target.
     failed: HashSet<usize>,
-    /// For each key with text columns, a query for child rows that only the source's collation may
-    /// have matched.
+    /// For each foreign key on text columns, its index and a query for doubtful child rows. Such
+    /// rows match a parent only if case and trailing spaces are ignored, as the source's collation
+    /// may do.
     near_matches: Vec<(usize, String)>,
 }
 
-/// Returns true if two consecutive entries can be written together. That holds for entries without
-/// foreign key actions, and for deletes from one table.
+/// Returns true if two consecutive records can be written together. Either neither triggers a
+/// foreign key action, or both are deletes from the same table.
 pub(super) fn are_alike(first: &Entry, second: &Entry) -> bool {
     match (&first.parent_change, &second.parent_change) {
         (Some(first), Some(second)) => {
@@ -128,8 +135,8 @@ fn referenced(
     indexes.iter().map(value).collect::<Option<Vec<_>>>().filter(|values| !values.is_empty())
 }
 
-/// Returns the direct effects of a group of changes. A key whose values are unknown is added to
-/// `failed` instead.
+/// Returns the foreign key actions that a group of parent row changes triggers directly. If the
+/// referenced values of a foreign key are unknown, its index is added to `failed` instead.
 fn first_effects(
     settings: &Settings,
     entries: &[Entry],
@@ -210,7 +217,8 @@ impl Applier {
         self.target.run(statements).await.map(drop)
     }
 
-    /// Finds all rows that a group of changes reaches through foreign keys.
+    /// Finds the child rows that a group of parent row changes affects, at every cascade level, and
+    /// plans the statements that change them.
     async fn plan_actions(&mut self, group: &[Entry], first: &ParentChange) -> Result<Plan> {
         let (settings, cascades) = (Arc::clone(&self.settings), &*first.cascades);
         let mut plan = Plan::default();
@@ -269,7 +277,8 @@ impl Applier {
         Ok(plan)
     }
 
-    /// Finds the target table of a key's child table. Returns `None` if the sink has not written it.
+    /// Finds the target table for a foreign key's child table. Returns `None` if the sink has never
+    /// written to that table.
     async fn child(&mut self, key: &ForeignKey, is_trail: bool) -> Result<Option<Child>> {
         let mapping = self.mappings.get(&key.mapping_id).cloned();
         let mut name = key.child.copy_name();
@@ -284,7 +293,8 @@ impl Applier {
         Ok(table.map(|table| Child { table, mapping, name }))
     }
 
-    /// Reports as stale the child tables of the `failed` keys, and of the keys that they reach.
+    /// Marks child tables as differing from the source, because the actions of the `failed` foreign
+    /// keys could not be replayed. Tables further down the cascade are marked too.
     async fn report_children(
         &mut self,
         change: &ParentChange,
@@ -305,7 +315,8 @@ impl Applier {
     }
 }
 
-/// Returns the indexes of the keys that act when `effect` deletes or updates its child rows.
+/// Returns the indexes of the foreign keys at the next cascade level: those that `effect` triggers
+/// by deleting or updating its child rows.
 fn next_keys(cascades: &Cascades, effect: &Effect) -> Vec<usize> {
     let key = &cascades.keys[effect.key].source;
     let acts = |ForeignKey { source: next, .. }: &ForeignKey| match effect.values {
@@ -319,8 +330,10 @@ fn next_keys(cascades: &Cascades, effect: &Effect) -> Vec<usize> {
     next.map(|(index, _)| index).collect()
 }
 
-/// Returns the effects of the key `next` after `effect`. `found` has the values that `next` refers to
-/// in the rows that `effect` changes.
+/// Returns the actions that the foreign key `next` takes at the next cascade level after `effect`.
+///
+/// `found` lists the rows that `effect` changes, by their values in the columns that `next`
+/// references.
 fn next_effects(
     cascades: &Cascades,
     effect: &Effect,

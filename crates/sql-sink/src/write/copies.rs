@@ -17,7 +17,7 @@ use crate::sql::Dialect as _;
 use crate::sql::Table;
 use crate::target::CopyEvent;
 
-/// The most tables that one call of [`Applier::check_copies`] looks at.
+/// The maximum number of target tables that one call of [`Applier::check_copies`] checks.
 const CHECKED_AT_ONCE: usize = 100;
 
 impl Applier {
@@ -30,16 +30,18 @@ impl Applier {
         Ok(self.mappings.get(id).cloned())
     }
 
-    /// Returns the mapping of a source table other than `own_id` whose target table is called
-    /// `name`. Tables that still exist are preferred to dropped ones.
+    /// Returns the mapping of another source table (not `own_id`) that uses the target table
+    /// `name`. If there are several, one whose source table still exists is preferred.
     fn occupant(&self, name: &TableName, own_id: &str) -> Option<Mapping> {
         let is_there =
             |other: &&Mapping| other.table == *name && other.id != own_id && other.member.is_none();
         self.mappings.values().filter(is_there).min_by_key(|other| other.is_dropped).cloned()
     }
 
-    /// Maps a source table's ids to an existing target table, using the table and column names from
-    /// before a schema change. Returns `stored` unchanged if there is no suitable table.
+    /// Creates the mapping between a source table's ids and an existing target table. They are
+    /// matched by the table and column names from before the schema change.
+    ///
+    /// Returns `stored` unchanged if no target table matches.
     pub(super) async fn adopt(
         &mut self,
         id: &str,
@@ -232,11 +234,11 @@ impl Applier {
             && occupant.is_some_and(is_alive)
     }
 
-    /// Returns true if a partition's record names its partitioned table with a name that still
-    /// belongs to another existing table.
+    /// Returns true if a partition's record gives its partitioned table a name that, as far as the
+    /// sink knows, belongs to another table.
     ///
-    /// This happens because rows written after the rename of a partitioned table arrive before the
-    /// source reports the rename.
+    /// This happens after a partitioned table is renamed. Row changes with the new name arrive
+    /// before the record that reports the rename.
     pub(super) fn gives_root_a_taken_name(
         &self,
         Subject { shape, identity, action, .. }: Subject<'_>,
@@ -248,11 +250,10 @@ impl Applier {
             && self.occupant(&shape.table, &identity.table_id).is_some_and(has_name)
     }
 
-    /// Frees the target table name that the record needs, by renaming the table that has it to a
-    /// placeholder name.
+    /// Frees the target table name that a record needs. If the target table of another source table
+    /// has that name, it is renamed to a placeholder name.
     ///
-    /// A table that does not belong to another source table is not renamed, and is returned
-    /// instead.
+    /// Any other table with that name is left unchanged and returned.
     async fn vacate(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -302,11 +303,11 @@ impl Applier {
         )
     }
 
-    /// Creates a mapping from the record's source table to the target table that its shape names.
-    /// Returns `None` if another source table is also written to that target table.
+    /// Maps the record's source table to the target table that its shape names. Returns `None` if
+    /// another source table is also written to that target table.
     ///
-    /// `previous` is the source table's mapping under an earlier name. The target table of that
-    /// mapping is left unchanged.
+    /// `previous` is the mapping that the source table had before a rename. The old target table is
+    /// left unchanged.
     pub(super) async fn claim_name(
         &mut self,
         subject: Subject<'_>,
@@ -353,7 +354,8 @@ impl Applier {
         Ok(Some(mapping))
     }
 
-    /// Applies the drop of a source table.
+    /// Handles a dropped source table by dropping or emptying its target table, if the settings
+    /// allow that.
     pub(super) async fn drop_copy(
         &mut self,
         subject: Subject<'_>,

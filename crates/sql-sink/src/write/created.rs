@@ -1,5 +1,7 @@
-//! Keeps the indexes, constraints and types that Highwater has created from stopping the sink.
-//! Uses `schema`. Nothing here has an effect under `schema.copy=none`.
+//! Removes indexes, constraints and types that Highwater copied to the target when they block a
+//! write or a schema change.
+//!
+//! This module has no effect with `schema.copy=none`.
 
 use highwater_connector::{ConnectorError, Retry};
 
@@ -14,7 +16,9 @@ use crate::sql::Table;
 use crate::types::Engine;
 
 impl Applier {
-    /// Applies the source's present definitions, if a check is due or `batch` has a schema change.
+    /// Applies changed definitions from the source's catalog to the target. The catalog is read if
+    /// the polling interval has elapsed or `batch` contains a schema change.
+    ///
     /// No transaction may be open.
     pub(super) async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
         let is_migration = |entry: &Entry| {
@@ -29,8 +33,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns true if something that Highwater has created may have rejected the entry. The writer
-    /// must then end with `error`, and [`Self::remove_obstacles`] removes the cause.
+    /// Returns true if the target may have rejected `entry` because of a constraint or another
+    /// definition that Highwater created.
+    ///
+    /// The writer must then stop with `error`, so that [`Self::remove_obstacles`] can remove that
+    /// definition.
     pub(super) async fn meets_obstacle(
         &mut self,
         entry: &Entry,
@@ -60,8 +67,11 @@ impl Applier {
         Ok(is_met)
     }
 
-    /// Removes what made the writer fail with `error`, and returns the error for the task. That is
-    /// a retryable one if the target has changed.
+    /// Tries to remove the target definition, such as a constraint, that made the writer fail with
+    /// `error`.
+    ///
+    /// Returns a retryable error if the transaction should be attempted again, and otherwise
+    /// `error`.
     pub(super) async fn remove_obstacles(&mut self, error: ConnectorError) -> ConnectorError {
         if self.settings.schema_copy.level == Level::None
             || ![code::RECORD, code::TABLE].contains(&error.code)
@@ -78,7 +88,8 @@ impl Applier {
         }
     }
 
-    /// Returns true if the failed transaction is worth another attempt.
+    /// Rolls back the failed transaction, and updates or removes the target definitions that
+    /// rejected it. Returns true if the transaction should be retried.
     async fn loosen(&mut self) -> Result<bool> {
         self.target.execute("ROLLBACK").await?;
         // The catalog is asked first, because it shows the exact change, such as a label's place.
@@ -97,7 +108,8 @@ impl Applier {
         Ok(true)
     }
 
-    /// Runs statements as part of a schema change. Returns true if any has succeeded.
+    /// Runs statements that drop objects which block a schema change. Returns true if at least one
+    /// statement succeeded.
     async fn remove(&mut self, statements: &[String]) -> Result<bool> {
         let mut has_removed = false;
         for sql in statements {
@@ -117,8 +129,8 @@ impl Applier {
         Ok(has_removed)
     }
 
-    /// Removes something that Highwater has created and that may have prevented the statement
-    /// `sql`. Returns false if there is nothing left to remove.
+    /// Drops objects that Highwater created, such as views, which may have blocked the DDL
+    /// statement `sql`. Returns false if no such object is left.
     pub(super) async fn clear_way(&mut self, table: &Table, sql: &str) -> Result<bool> {
         let Some(mut obstacles) =
             Obstacles::read(&mut self.target, &self.settings, &table.name).await?
@@ -133,8 +145,8 @@ impl Applier {
         Ok(false)
     }
 
-    /// Lets a column take the values that the source has begun to deliver, if Highwater has made it
-    /// a generated one.
+    /// Turns a generated column that Highwater created into an ordinary column, because change
+    /// records now contain its values.
     pub(super) async fn accept_values(&mut self, table: &Table, column: &str) -> Result<()> {
         let obstacles = Obstacles::read(&mut self.target, &self.settings, &table.name).await?;
         let statements =
@@ -142,8 +154,8 @@ impl Applier {
         self.remove(&statements).await.map(drop)
     }
 
-    /// Returns true if the sink may drop a table. In that case it first removes the views and
-    /// foreign keys that Highwater has created on top of the table.
+    /// Returns true if the sink may drop the target table. If so, first drops the dependent views
+    /// and foreign keys that Highwater created.
     pub(super) async fn prepare_drop(&mut self, mapping: &Mapping, table: &Table) -> Result<bool> {
         let is_full = self.settings.schema_copy.level == Level::Full;
         let Some(mut obstacles) =

@@ -18,31 +18,34 @@ use crate::sql::{Binding, Table};
 use crate::target::{CopyEvent, not_defined};
 use crate::types::Engine;
 
-/// The most steps for one record. PostgreSQL allows 1,600 columns.
+/// The maximum number of schema change steps that one record may cause. It leaves room for several
+/// steps on each of PostgreSQL's 1,600 columns.
 const MAX_STEPS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Only finds out whether a schema change is needed. Earlier records may not be written yet, so
-    /// no table may be changed.
+    /// A dry run that only determines whether a schema change is needed. It must not alter any
+    /// table, because earlier records may not have been written yet.
     Probe,
     Change,
 }
 
-/// The table that a record is written to.
+/// The result of looking up the target table for a record.
 pub(super) enum Placement {
     /// The target table needs a schema change before the record can be written.
     Due,
-    /// The record has no effect, because its table is gone.
+    /// The record is ignored, because its table has been dropped.
     Nowhere,
     /// The table and its columns are found by the record's names, without ids.
     ByName(Arc<Shape>),
     Mapped {
-        /// The record's shape. For a partition's record, the shape of its partitioned table.
+        /// The table name and columns that the record needs in the target. For a record of a
+        /// partition, they are those of the partitioned table.
         wanted: Arc<Shape>,
-        /// `wanted` with the names that the table and its columns actually have in the target.
+        /// The record's column layout, with the actual names of the target table and its columns.
         placed: Arc<Shape>,
-        /// The mapping to store once the table exists.
+        /// The mapping from the source table to the target table. It is stored once the target
+        /// table exists.
         mapping: Box<Mapping>,
     },
 }
@@ -57,10 +60,11 @@ pub(super) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// Returns true for a trail record that signals the beginning or end of a snapshot, or a gap.
+    /// Returns true for a control record in a trail, which reports that a snapshot began or ended,
+    /// or that a change was skipped.
     ///
-    /// Such a record never determines the target table's definition, because it can refer to an
-    /// outdated table description. The empty snapshot of a renamed table is an example.
+    /// Such a record never alters the target table, because it can refer to an outdated table
+    /// description. That happens, for example, with the empty snapshot of a renamed table.
     pub(super) const fn is_mark(&self) -> bool {
         self.identity.is_trail
             && matches!(self.action, Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap)
@@ -85,8 +89,8 @@ impl Applier {
             .map(drop)
     }
 
-    /// Returns true if the sink renames and drops target tables, and merges partitions, for this
-    /// record. That requires `schema.evolution=follow` and a trail.
+    /// Returns true if table renames, drops and partition changes from this source table are
+    /// applied to the target. That requires `schema.evolution=follow` and a trail topic.
     pub(super) fn follows_tables(&self, identity: &Identity) -> bool {
         self.settings.evolution == Evolution::Follow && identity.is_trail
     }
@@ -242,8 +246,11 @@ impl Applier {
         Err(not_settled(shape))
     }
 
-    /// Sets to NULL the columns whose values were delivered before a rename brought them under an
-    /// exclusion or a mask (rule R10). Only a snapshot can supply the masked values.
+    /// Sets target columns to NULL after a rename has made them match an exclusion or masking rule
+    /// (rule R10).
+    ///
+    /// The target still has the unmasked values from before the rename. Only a snapshot can supply
+    /// the masked values.
     async fn discard_exposed(
         &mut self,
         planner: &Planner<'_>,
@@ -291,11 +298,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Retries a type or key change that failed because of existing values. First discards the
-    /// column's values or all rows.
+    /// Retries a column type change or key change that failed because of existing data, after
+    /// discarding the column's values or all rows.
     ///
-    /// The source reads the table again after such a change. Until then, the target table is
-    /// reported as incomplete.
+    /// The source connector takes a new snapshot after such a change. Until then, the target table
+    /// is reported as incomplete.
     async fn recover(
         &mut self,
         planner: &Planner<'_>,
@@ -333,8 +340,10 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns the error for the statement `sql` of a step that the target rejected. If foreign keys use
-    /// the step's columns, the remedy drops them, because the statement would fail for anybody.
+    /// Returns the error for a schema change statement `sql` that the target rejected.
+    ///
+    /// If foreign keys use the affected columns, the error's remedy is to drop those foreign keys.
+    /// Running the statement manually would fail too.
     async fn step_refused(
         &mut self,
         planner: &Planner<'_>,
@@ -395,8 +404,11 @@ impl Applier {
         not_defined(error, &all.join("; "))
     }
 
-    /// Stores a mapping if it has changed. The warning that the target table lacks values is raised
-    /// if `unfilled` has grown, and cleared if `unfilled` has become empty.
+    /// Stores a mapping if it has changed, and updates the warning that the target table lacks
+    /// column values.
+    ///
+    /// The warning is raised if the mapping's `unfilled` list has grown, and cleared if that list
+    /// has become empty.
     pub(super) async fn store(&mut self, mapping: &Mapping) -> Result<()> {
         let old = self.mappings.get(&mapping.id);
         if old == Some(mapping) {
@@ -420,9 +432,10 @@ impl Applier {
     }
 }
 
-/// Returns the `Placement` for a record whose target table needs no further change. If `is_passive`
-/// is true, the record's table description may be outdated, so the mapping does not record it as
-/// applied.
+/// Returns the lookup result for a record whose target table needs no further schema change.
+///
+/// If `is_passive` is true, the record's table description may be outdated, and is not recorded in
+/// the mapping as applied.
 fn mapped(
     Subject { shape, identity, action, .. }: Subject<'_>,
     mut mapping: Mapping,
@@ -438,7 +451,8 @@ fn mapped(
     Placement::Mapped { wanted, placed, mapping: Box::new(mapping) }
 }
 
-/// Replaces the remedy of `error` with the statements `removals`, which drop foreign keys, if there are any.
+/// Returns `error` with a remedy that tells the operator to run `removals`, the statements that
+/// drop foreign keys. Returns it unchanged if `removals` is empty.
 fn dropping_keys(mut error: ConnectorError, removals: &[String]) -> ConnectorError {
     if !removals.is_empty() {
         error.remedy = format!(
@@ -456,7 +470,8 @@ fn by_name(subject: Subject<'_>) -> Placement {
     }
 }
 
-/// Returns the error for a table that keeps needing changes, as when somebody undoes each one.
+/// Returns the error for a schema change that never completes, for example because another session
+/// keeps undoing its statements.
 pub(super) fn not_settled(shape: &Shape) -> ConnectorError {
     let what = format!("table {} changed in the target while the sink altered it", shape.table);
     retry(code::INTERRUPTED, what)

@@ -11,8 +11,8 @@ use super::Entry;
 use crate::error::{bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
-/// Merges the delete and the create of a key change into one update, if the create lacks a column
-/// value that only the old row has.
+/// Merges the delete record and the create record of a primary key change into one update, if the
+/// create lacks a column value. The update keeps that value from the old row.
 ///
 /// The delete must directly precede the create. Otherwise the old row may be gone or outdated, so
 /// the create is marked as a bad record.
@@ -49,9 +49,11 @@ pub(super) fn join_whole_rows(batch: &mut [Entry]) {
     }
 }
 
-/// Flags each delete from SQL Server whose key is written again later in the same transaction. SQL
-/// Server stores some updates as a delete and an insert, and the rows that refer to the key do not
-/// change.
+/// Flags the SQL Server deletes that are really the first half of an update, because the same
+/// transaction writes their key again.
+///
+/// SQL Server logs some updates as a delete and an insert. Such a delete does not affect child
+/// rows.
 pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     let mut written = HashSet::new();
     for Entry { change, hw, is_replaced, .. } in batch.iter_mut().rev() {
@@ -66,8 +68,8 @@ pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     }
 }
 
-/// Removes the delete of key change `id` from the preceding entries, and returns the deleted key as
-/// a row of `shape`.
+/// Removes the delete record of the primary key change `id` from `earlier`. Returns the deleted key
+/// as a row with the columns of `shape`.
 fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     let is_part = |it: &&mut Entry| it.key_change.as_deref() == Some(id);
     let is_same = |old: &mut Change| old.shape.table == shape.table && old.shape.key == shape.key;

@@ -88,11 +88,11 @@ impl Applier {
         self.join(subject, root, partition, lacks_rows).await.map(Some)
     }
 
-    /// Returns true if this source partition is written to a separate target table.
+    /// Returns true if this source partition is written to its own target table instead of its
+    /// partitioned table's.
     ///
-    /// That is the case if the sink already wrote the partitions of the same table separately
-    /// before it began to merge partitions. New partitions of such a table also get separate
-    /// tables.
+    /// That is the case if the sink wrote the table's partitions separately in the past. New
+    /// partitions of such a table also get their own target tables.
     async fn keeps_own_table(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -215,7 +215,8 @@ impl Applier {
         self.store(own).await.map(|()| had_rows)
     }
 
-    /// Removes the rows of a partition whose records carry the name of its partitioned table.
+    /// Deletes a detached or dropped partition's rows from the target table, selecting them by the
+    /// partition's bounds. Used if the partition's records carried the partitioned table's name.
     async fn remove_by_bounds(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -306,8 +307,8 @@ impl Applier {
         Ok(scope.or_else(|| Some("FALSE".to_owned())))
     }
 
-    /// Updates the stored `CopyState` of a mapping's target table for an event. A table that holds
-    /// several source partitions has a state for each, because each has its own snapshots.
+    /// Applies `event` to the stored state that says whether a target table matches its source. A
+    /// table that holds several source partitions has one state per partition.
     pub(super) async fn note_copy(&mut self, mapping: &Mapping, event: CopyEvent) -> Result<()> {
         let mut names: Vec<_> =
             self.members(&mapping.id).map(|member| CopyName::from(&member.partition)).collect();
@@ -322,7 +323,8 @@ impl Applier {
     }
 }
 
-/// Adds the id of their partition to the rows of an action, if the table has a column for it.
+/// Stores the source partition's id in the `__source_partition` column of the action's rows, if the
+/// table has that column.
 pub(super) fn name_partition(shape: &Shape, action: &mut Action) {
     let Some(partition) = shape.partition().filter(|own| own.membership == Membership::Column)
     else {

@@ -36,18 +36,21 @@ struct Entry {
     record: LogRecord,
     hw: Option<Hw>,
     change: Option<Change>,
-    /// Set if the change ran foreign key actions that the source did not log.
+    /// The parent row's delete or update, if it triggered foreign key actions that the source did
+    /// not log.
     parent_change: Option<Box<crate::record::ParentChange>>,
     /// The change's target table. The writer sets it once the table exists.
     binding: Option<Arc<Binding>>,
-    /// The change's table and columns, with their target names. Set only if the target table does
-    /// not exist.
+    /// The name and columns of the target table that the change would be written to. Set only if
+    /// that table does not exist.
     absent: Option<Arc<Shape>>,
     /// The reason that the record cannot be written.
     problem: Option<Box<ConnectorError>>,
-    /// Whether the target transaction may commit after this entry.
+    /// Whether this entry is a point at which the target transaction may commit without splitting a
+    /// source transaction.
     is_boundary: bool,
-    /// The identifier of the key change that this record is a part of, if any.
+    /// An id shared by the delete record and the create record of one primary key change. `None`
+    /// for other records.
     key_change: Option<String>,
     /// Whether the worker skipped a bad record just before this one.
     follows_skip: bool,
@@ -56,7 +59,7 @@ struct Entry {
     is_replaced: bool,
     /// Whether the schema change that this record needs has been made.
     is_evolved: bool,
-    /// The number of values in the new row that each rule has converted.
+    /// The number of values in the new row that each `convert.*` setting has changed.
     conversions: Conversions,
 }
 
@@ -99,16 +102,16 @@ impl Entry {
         Some((self.binding.as_deref()?, &self.change.as_ref()?.action))
     }
 
-    /// Returns true for a row or a mark of a snapshot.
+    /// Returns true if the record is a snapshot row, or signals the beginning or end of a snapshot.
     fn is_from_snapshot(&self) -> bool {
         matches!(self.action(), Some((_, Action::SnapshotBegin | Action::SnapshotEnd)))
             || self.hw.as_ref().is_some_and(|hw| hw.lane.is_none())
     }
 
-    /// Returns true for a delete that no DELETE statement in the source caused.
+    /// Returns true for a delete record that does not come from a `DELETE` statement in the source.
     ///
-    /// Such a delete is the first half of a key change or of an update, or a tombstone that a
-    /// snapshot wrote for a vanished row.
+    /// Such a record is the first half of a key change or of an update. It can also be a tombstone
+    /// that a snapshot wrote for a row which no longer exists.
     fn is_cleanup(&self) -> bool {
         let is_snapshot_tombstone = || {
             self.record.value.is_none()
@@ -119,9 +122,11 @@ impl Entry {
             && (self.key_change.is_some() || self.is_replaced || is_snapshot_tombstone())
     }
 
-    /// Returns true if this entry must be in the same batch as the next one. The tables of one
-    /// TRUNCATE may have foreign keys to each other, and the delete and create of a key change
-    /// become one update.
+    /// Returns true if this record must be in the same batch as the next one.
+    ///
+    /// The records of one `TRUNCATE` stay together, because its tables may have foreign keys to
+    /// each other. The delete and create of a key change stay together, because they are merged
+    /// into one update.
     fn needs_next(&self) -> bool {
         match self.change.as_ref().map(|change| &change.action) {
             Some(Action::Truncate) => true,

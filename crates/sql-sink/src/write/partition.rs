@@ -30,9 +30,10 @@ impl PartitionState {
         Self { next_offset, expected: last_record, marks, ..Self::default() }
     }
 
-    /// Returns true if the checkpoint shows that the record was already applied. The last applied
-    /// record is read again, and a different timestamp is an error: the log was restored or
-    /// replaced.
+    /// Returns true if the checkpoint shows that the record was already applied.
+    ///
+    /// Fails if the record has the offset of the last applied record but a different timestamp. The
+    /// topic was then restored or replaced.
     pub(super) fn is_applied(&self, record: &LogRecord) -> Result<bool> {
         let LogRecord { from, offset, timestamp, .. } = record;
         if self.expected.is_some_and(|(at, time)| at == *offset && time != *timestamp) {

@@ -5,7 +5,8 @@ use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 use crate::target::{Defect, Defects, dismissal};
 use crate::types::Conversions;
 
-/// Row and gap counts since the task started.
+/// Counters for the connector's status, such as the rows written and the changes that the source
+/// skipped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) rows: u64,
@@ -43,12 +44,15 @@ pub(super) struct Progress {
     /// The number of queued entries that the writer has either written, or buffered until their
     /// source transaction is complete.
     pub(super) handled: u64,
-    /// Whether the writer has part of a source transaction, and waits for the rest.
+    /// Whether the writer has received part of a source transaction and is waiting for its
+    /// remaining records.
     pub(super) is_waiting: bool,
     pub(super) defects: Defects,
-    /// The number of committed rows that wait for a unique value, and the table of one of them.
+    /// The number of rows that are postponed after a unique violation as of the last commit, and
+    /// the table name of one of them.
     pub(super) waiting_rows: Option<(u64, String)>,
-    /// The reason that the target's schema does not follow the source's.
+    /// A warning for the status, set while definitions from the source's catalog cannot be applied
+    /// to the target.
     pub(super) schema_warning: Option<String>,
     pub(super) failure: Option<ConnectorError>,
 }

@@ -28,12 +28,12 @@ struct Plan<'a> {
     /// True if every statement removes rows that the source did not delete itself. Such statements
     /// must not cascade to other tables.
     is_cleanup: bool,
-    /// True if changes of a table without a key were reordered, which is right only if every old
-    /// row is found.
+    /// Whether changes to a table without a key were reordered. The result is then correct only if
+    /// every updated or deleted row is found.
     must_find_rows: bool,
 }
 
-/// Returns the error that makes the caller split a group of entries.
+/// Returns a bad-record error that makes the caller retry a group of row changes in smaller groups.
 fn split() -> highwater_connector::ConnectorError {
     bad_record("these changes must be applied one by one")
 }
@@ -91,8 +91,8 @@ impl Applier {
         Ok(self.settings.suspends_foreign_keys && self.target.suspend_foreign_keys().await?)
     }
 
-    /// Groups the entries' changes into steps. Also returns whether it reordered the changes of a
-    /// table without a key.
+    /// Groups the entries' row changes so that each group can share a statement. The returned flag
+    /// is true if changes to a table without a key were reordered.
     fn group<'a>(&self, entries: &'a [Entry]) -> (Vec<Step<'a>>, bool) {
         let changes = || entries.iter().filter_map(Entry::action);
         let mut tables = BTreeMap::<_, Vec<_>>::new();
@@ -170,8 +170,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Runs a plan inside a savepoint, and returns the row count of each statement. After an error
-    /// the savepoint still exists.
+    /// Runs the planned statements inside a savepoint, and returns the row count of each. On an
+    /// error, the savepoint is left in place.
     async fn run(&mut self, plan: &mut Plan<'_>) -> Result<Vec<u64>> {
         let displaces = |statement: &Statement<'_>| statement.count == Count::Displaced;
         if plan.is_cleanup {

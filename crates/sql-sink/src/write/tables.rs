@@ -44,10 +44,11 @@ impl Tables {
     }
 }
 
-/// The target table of a record.
+/// The result of looking up a record's target table.
 pub(super) enum Destination {
     Table(Arc<Binding>),
-    /// The record has no effect on rows, because the table of this shape is missing or empty.
+    /// The record changes no rows, because its target table is missing or empty. The shape names
+    /// that table.
     Absent(Arc<Shape>),
     /// The record needs no write to any target table, as when its source table has been dropped.
     Nowhere,
@@ -56,8 +57,8 @@ pub(super) enum Destination {
 }
 
 impl Applier {
-    /// Finds the table of a change, and creates or extends it. `is_open` is true if a transaction
-    /// has written rows already.
+    /// Finds the target table for a change, and creates the table or adds columns if necessary.
+    /// `is_open` is true if the current transaction has already written rows.
     pub(super) async fn bind(
         &mut self,
         change: &Change,
@@ -133,8 +134,8 @@ impl Applier {
         Ok(self.tables.described.get(name).cloned())
     }
 
-    /// Checks that an existing target table is not the source table itself, and fails if it is.
-    /// Returns false if that cannot be decided until a record with a row arrives.
+    /// Fails if an existing target table is the source table itself. Returns true if the table is
+    /// safe to write, and false if that cannot be decided until a record with row data arrives.
     pub(super) async fn may_write(&mut self, shape: &Shape, action: &Action) -> Result<bool> {
         let (target, name) = (&mut self.target, &shape.table);
         let Some(source) = shape.provenance.as_ref().filter(|_| self.settings.checks_source) else {
@@ -151,8 +152,10 @@ impl Applier {
     }
 
     /// Returns the target table for a shape, after creating it or adding and widening columns as
-    /// needed. Returns `None` if the table is missing and the action does not create it, or if
-    /// `may_write` returns false.
+    /// needed.
+    ///
+    /// Returns `None` if the table is missing and the action does not create it, or if `may_write`
+    /// returns false.
     async fn table_for(
         &mut self,
         shape: &Shape,

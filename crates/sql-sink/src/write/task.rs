@@ -32,8 +32,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// can be queued.
 const MIN_RECORD_BYTES: usize = 256;
 
-/// A running writer, its queue, and the state of the assigned partitions. A failure or a rebalance
-/// ends the run.
+/// One run of the sink task: the background writer, its queue, and the state of the assigned topic
+/// partitions. A failure or a rebalance ends the run.
 struct Run {
     queue: mpsc::UnboundedSender<Parcel>,
     /// The free space in the queue, with one permit per byte.
@@ -44,13 +44,14 @@ struct Run {
     /// The number of partitions that are inside a source transaction. Nothing commits while this is
     /// above zero.
     open: usize,
-    /// The topic partition whose last record is the delete of a key change. The commit is delayed
-    /// so that the matching create can be applied with the delete.
+    /// The topic partition whose last record is the delete half of a primary key change. The commit
+    /// is delayed until the matching create record arrives.
     ///
-    /// The boolean is set by the first offset flush. The second flush ends the delay.
+    /// The boolean is true once an offset flush has occurred during the delay. The second flush
+    /// ends the delay.
     held: Option<(TopicPartition, bool)>,
-    /// Whether the worker has records that did not fit into the queue. They may include the create
-    /// that completes a key change, so the commit remains delayed (see `held`).
+    /// Whether the worker has more records than fit into the queue. If so, a commit that is waiting
+    /// for the second half of a primary key change keeps waiting (see `held`).
     has_backlog: bool,
 }
 
@@ -64,7 +65,8 @@ impl Drop for Run {
 pub(crate) struct SqlSinkTask {
     settings: Arc<Settings>,
     context: Option<Arc<dyn SinkContext>>,
-    /// The connection that `start` opened, until `open` passes it to a writer.
+    /// The connection to the target. It is stored here from the task's `start` call until `open`
+    /// hands it to a writer.
     target: Option<Target>,
     run: Option<Run>,
     progress: watch::Sender<Progress>,
@@ -113,7 +115,8 @@ impl SqlSinkTask {
         Ok(checkpoints)
     }
 
-    /// Decodes a record and appends its entries, unless the checkpoint already covers the record.
+    /// Decodes a record and adds it to the entries to be queued. Skips a record that the checkpoint
+    /// shows as already applied.
     async fn admit(
         &mut self,
         context: &dyn SinkContext,

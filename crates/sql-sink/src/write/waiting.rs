@@ -1,12 +1,16 @@
-//! Postpones rows that violate a unique index only until other rows have changed.
+//! Postpones rows that violate a unique index temporarily, until later changes resolve the
+//! conflict.
 //!
-//! A source can check an index at the end of a statement or transaction, and a snapshot's rows can
-//! be newer than the changes that follow them. So a row that violates an index is taken out of its
-//! table, which frees its old values, and waits. Later changes of the row apply to the waiting
-//! copy. It is inserted again when a source transaction ends.
+//! Such violations have two causes. The source may check an index only at the end of a statement or
+//! transaction. Also, a snapshot's rows can be newer than the changes that follow them.
 //!
-//! A row that still violates the index is a bad record, unless a snapshot can explain that. In that
-//! case the row is stored in the target, in the same transaction as the checkpoint.
+//! The sink deletes the violating row from its table, which frees its old values, and keeps the new
+//! version in memory as a "waiting row". Later changes to the row are applied to that version. The
+//! sink inserts it again when a source transaction ends.
+//!
+//! If the row still violates the index, it is a bad record, unless a recent snapshot may be the
+//! cause. In that case the waiting row is stored in the target, in the same transaction as the
+//! checkpoint.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -25,25 +29,27 @@ use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement,
 use crate::target::{Cleanup, CopyEvent, CopyName, Violation};
 use crate::types::SqlType;
 
-/// The maximum size of the values of all waiting rows, in bytes.
+/// The maximum total size in bytes of the rows that are postponed after a unique violation.
 const MAX_BYTES: usize = 64 << 20;
 
-/// The bytes that each waiting value is assumed to need beside its text.
+/// The estimated memory overhead in bytes of each column value in a postponed row, in addition to
+/// its text.
 const VALUE_OVERHEAD: usize = 64;
 
-/// While a snapshot explains the violations, retries take at most one part in this many of the time.
+/// Limits the retries of postponed rows to 1/`RETRY_SHARE` of the writer's time, while a snapshot
+/// may be the cause of their unique violations.
 const RETRY_SHARE: u32 = 10;
 
 const SAVE: &str = "SAVEPOINT waiting";
 const UNDO: &str = "ROLLBACK TO SAVEPOINT waiting";
 const RELEASE: &str = "RELEASE SAVEPOINT waiting";
 
-/// The identity of a waiting row.
+/// The table and key that identify a row which is postponed after a unique violation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct RowId {
-    /// The name under which the table's snapshots are tracked.
+    /// The name of the row's table, or of its source partition, as `Shape::copy_name` returns it.
     copy: TableName,
-    /// The key, or all values of a row without a key.
+    /// The row's key values. For a table without a key, all of the row's values.
     key: Values,
 }
 
@@ -61,17 +67,21 @@ impl RowId {
 struct WaitingRow {
     table: TableName,
     source: Option<String>,
-    /// The table's marker and column names, which show whether the values still belong to it.
+    /// The identity of the target table when the row was postponed. With `columns`, it reveals
+    /// whether the table has since been replaced or altered.
     marker: Marker,
     columns: Vec<String>,
     values: Values,
-    /// The version that was taken out of the table. It is restored if the record is skipped.
+    /// The row's old values, which were deleted from the target table when the row was postponed.
+    /// They are restored if the record is skipped.
     previous: Option<Values>,
-    /// The id of the table's hashes in `highwater_snapshot_keys`, if the table has a key.
+    /// The table's id in `highwater_snapshot_keys`, where snapshots track its rows. `None` for a
+    /// table without a key.
     snapshot_id: Option<i64>,
-    /// The offset of the row's last change.
+    /// The topic offset of the last record that changed this row.
     offset: i64,
-    /// The row's last change, unless the row was read from the target.
+    /// The last record that changed this row. `None` if the postponed row was loaded from the
+    /// target's bookkeeping table.
     #[serde(skip)]
     entry: Option<Entry>,
 }
@@ -88,19 +98,24 @@ impl WaitingRow {
     }
 }
 
-/// The waiting rows of one topic partition.
+/// The rows from one topic partition that are postponed because they violate a unique index in the
+/// target.
 pub(super) struct Waiting {
     partition: TopicPartition,
     rows: BTreeMap<RowId, WaitingRow>,
     bytes: usize,
-    /// The time of the last snapshot record of a table with a secondary unique index, in
-    /// microseconds. A change that was committed before it may be older than the target's rows.
+    /// The time of the latest snapshot record, in microseconds. Changes committed before this time
+    /// may be older than the snapshot's rows.
+    ///
+    /// Only tables with a secondary unique index are considered.
     horizon_us: i64,
     /// The commit time of the last streamed change since the last snapshot record, in microseconds.
     streamed_us: i64,
-    /// Whether the state differs from the one that is stored in the target.
+    /// Whether the postponed rows or the snapshot time have changed since they were last stored in
+    /// the target.
     is_changed: bool,
-    /// Whether the state must be read from the target, as at the start and after a rollback.
+    /// Whether the postponed rows must be reloaded from the target. This is true at startup and
+    /// after a rollback.
     pub(super) is_outdated: bool,
     next_retry: Instant,
 }
@@ -119,7 +134,8 @@ impl Waiting {
         }
     }
 
-    /// Returns the number of waiting rows, and the table of the first one.
+    /// Returns the number of postponed rows and the table name of the first one, or `None` if there
+    /// are none.
     pub(super) fn summary(&self) -> Option<(u64, String)> {
         Some((self.rows.len() as u64, self.rows.values().next()?.table.to_string()))
     }
@@ -136,20 +152,23 @@ impl Waiting {
         Some(row)
     }
 
-    /// Discards the waiting rows of a table that is truncated, or whose snapshot begins.
+    /// Discards a table's postponed rows. Called when the table is truncated or its snapshot
+    /// begins.
     pub(super) fn discard(&mut self, binding: &Binding) {
         let copy = binding.shape.copy_name().table;
         let ids: Vec<_> = self.rows.keys().filter(|id| id.copy == copy).cloned().collect();
         ids.iter().for_each(|id| drop(self.take(id)));
     }
 
-    /// Returns true if a waiting row of a foreign key's child table may refer to one of `parents`.
+    /// Returns true if a postponed row of the child table may have a foreign key to one of the rows
+    /// in `parents`.
     pub(super) fn may_refer(&self, child: &ChildRows<'_>, parents: &[KeyValues]) -> bool {
         let mut rows = self.rows.values().filter(|row| row.table == child.table.name);
         rows.any(|row| child.may_refer(&row.values, parents))
     }
 
-    /// Returns true if an entry changes a waiting row, so that it must be applied alone.
+    /// Returns true if `entry` changes a row that is postponed after a unique violation. Such an
+    /// entry must be applied on its own.
     pub(super) fn is_changed_by(&self, entry: &Entry) -> bool {
         let change = entry.action().filter(|_| !self.rows.is_empty());
         let Some((binding, action)) = change else { return false };
@@ -158,7 +177,8 @@ impl Waiting {
         rows.any(|row| self.rows.contains_key(&RowId::of(binding, row)))
     }
 
-    /// Applies an entry to the waiting rows. Returns false if it must also be applied to its table.
+    /// Applies a change to the postponed rows in memory. Returns false if the change must also be
+    /// written to the target table.
     pub(super) fn absorb(&mut self, entry: &Entry) -> bool {
         let Some((binding, action)) = entry.action() else { return false };
         let (has_key, Some(new)) = (!binding.shape.key.is_empty(), action.row()) else {
@@ -179,7 +199,7 @@ impl Waiting {
         true
     }
 
-    /// Notes the times of snapshot records and streamed changes.
+    /// Updates the times of the latest snapshot record and the latest streamed change from `batch`.
     fn observe(&mut self, batch: &[Entry]) {
         for entry in batch {
             let Some((binding, action)) = entry.action() else { continue };
@@ -196,7 +216,8 @@ impl Waiting {
     }
 }
 
-/// Returns the row by which a change finds an existing row.
+/// Returns the row image that identifies the existing target row of a change. That is the old image
+/// if there is one, or else the new image in a table with a key.
 fn old_row<'a>(binding: &Binding, action: &'a Action) -> Option<&'a Row> {
     match action {
         Action::Update { before: Some(old), .. } | Action::Delete(old) => Some(old),
@@ -204,8 +225,8 @@ fn old_row<'a>(binding: &Binding, action: &'a Action) -> Option<&'a Row> {
     }
 }
 
-/// Returns true if a row that was found by `key` has exactly that key. A collation can also find
-/// the row of another source key, which must not be replaced.
+/// Returns true if the key columns of `row` equal `key` exactly. A case-insensitive collation can
+/// also match a row with a different source key, and that row must not be replaced.
 fn has_exact_key(table: &Table, row: &Values, key: &Values) -> bool {
     table.columns.iter().filter(|column| matches!(column.kind, SqlType::Text(_))).all(|column| {
         let is_padded = ["char(", "character("].iter().any(|it| column.declared.starts_with(it));
@@ -218,7 +239,8 @@ fn has_exact_key(table: &Table, row: &Values, key: &Values) -> bool {
 }
 
 impl Applier {
-    /// Reads the waiting rows from the target, at the start and after a rollback.
+    /// Loads the postponed rows from the target's bookkeeping table, at startup and after a
+    /// rollback.
     pub(super) async fn load_waiting(&mut self) -> Result<()> {
         let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.is_outdated) else {
             return Ok(());
@@ -231,7 +253,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Stores the waiting rows in the open transaction, if they have changed.
+    /// Saves the postponed rows to the target's bookkeeping table in the open transaction, if they
+    /// have changed.
     pub(super) async fn store_waiting(&mut self) -> Result<()> {
         let Some(waiting) = self.waiting.as_mut().filter(|waiting| waiting.is_changed) else {
             return Ok(());
@@ -241,8 +264,10 @@ impl Applier {
         self.target.store_waiting_rows(&waiting.partition, waiting.horizon_us, &rows).await
     }
 
-    /// Takes the row of an entry that violates a unique index out of its table, and lets its new
-    /// version wait. Returns false, and changes nothing, if the row cannot wait.
+    /// Postpones a change that violates a unique index. Deletes the row's old version from the
+    /// target table, and keeps the new version in memory.
+    ///
+    /// Returns false and changes nothing if the row cannot be postponed.
     pub(super) async fn postpone(&mut self, entry: &Entry) -> Result<bool> {
         let (Some(waiting), Some((binding, action))) = (&self.waiting, entry.action()) else {
             return Ok(false);
@@ -302,8 +327,8 @@ impl Applier {
         Ok(true)
     }
 
-    /// Prepares for an update that gives a waiting row another identity. Removes the target's row
-    /// with the new key, which a newer snapshot has written.
+    /// Prepares for an update that changes the key of a postponed row. If a snapshot has already
+    /// written a target row with the new key, that row is deleted.
     pub(super) async fn make_room(&mut self, entry: &Entry) -> Result<()> {
         let (Some(waiting), Some((binding, Action::Update { before: Some(old), after, .. }))) =
             (&self.waiting, entry.action())
@@ -331,7 +356,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Stops the task if rows of `partition` wait in the target although this task cannot insert them.
+    /// Fails if the target stores postponed rows for `partition`, but this task is not able to
+    /// insert them.
     pub(super) async fn reject_abandoned_rows(&mut self, partition: &TopicPartition) -> Result<()> {
         if self.waiting.is_some()
             || self.target.waiting_rows::<IgnoredAny>(partition).await?.1.is_empty()
@@ -369,8 +395,8 @@ impl Applier {
         self.target.execute(RELEASE).await.map(|_| is_removed)
     }
 
-    /// Inserts the waiting rows again, if the batch ends a source transaction. On failure, returns
-    /// the index of the entry that failed, with the error.
+    /// Tries to insert the postponed rows into their tables, if `batch` ends a source transaction.
+    /// On failure, returns the error and the index of the entry that failed.
     pub(super) async fn settle(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
         let Some(waiting) = &mut self.waiting else { return Ok(()) };
         waiting.observe(batch);
@@ -393,8 +419,10 @@ impl Applier {
         Ok(())
     }
 
-    /// Tries to insert one waiting row. `is_past` is true if the stream is newer than all snapshot
-    /// rows. `tables` caches the descriptions of tables.
+    /// Tries to insert one postponed row into its target table.
+    ///
+    /// `is_past` is true if the streamed changes have caught up with the last snapshot. `tables` is
+    /// a cache of table definitions.
     async fn retry(
         &mut self,
         id: &RowId,
@@ -439,7 +467,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Runs statements, or none of them. Returns the target's error if it rejects one.
+    /// Runs `statements` atomically. If the target rejects one, rolls back all of them and returns
+    /// the target's error.
     async fn try_to_insert(&mut self, statements: Vec<String>) -> Result<Option<ConnectorError>> {
         let all = [SAVE.to_owned()].into_iter().chain(statements).chain([RELEASE.to_owned()]);
         match self.target.run(&all.map(Statement::from).collect::<Vec<_>>()).await {

@@ -30,7 +30,8 @@ const IDLE_CHECK: Duration = Duration::from_secs(5);
 /// backoff.
 const ATTEMPTS: u32 = 3;
 
-/// A group of entries, with the permit for the queue space that they occupy.
+/// A group of queued records, with the semaphore permit that reserves their space in the writer's
+/// queue.
 pub(super) struct Parcel {
     pub(super) entries: Vec<Entry>,
     pub(super) _room: Option<OwnedSemaphorePermit>,
@@ -42,9 +43,10 @@ pub(super) struct Writer {
     checkpoints: Checkpoints,
     /// The partitions whose checkpoints have changed since the last commit.
     changed: BTreeSet<TopicPartition>,
-    /// Whether a target transaction holds the first part of a large source transaction.
+    /// Whether a target transaction is still open, because only the first part of a large source
+    /// transaction has been written.
     is_open: bool,
-    /// The time of the last check for replaced tables.
+    /// The time of the last check for target tables that were dropped and recreated.
     checked: Option<Instant>,
     progress: watch::Sender<Progress>,
 }

@@ -6,8 +6,9 @@ use super::{Scope, name_at, schema_list};
 use crate::catalog::text;
 use crate::{Cause, Database, Engine, Error, TableName, TargetNames};
 
-/// Lists each sequence, with one row for each column that owns it or uses it in its default. The
-/// last field is true if the column stores the sequence's values as they are.
+/// A query that lists each PostgreSQL sequence, with one row for each column that owns or uses it.
+///
+/// The last field is true if the column stores the sequence's values unmodified.
 const POSTGRES_SEQUENCES: &str = r"
     SELECT n.nspname, c.relname, seqincrement, seqmin, seqmax, tn.nspname, t.relname, attname,
            atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
@@ -25,8 +26,8 @@ const POSTGRES_SEQUENCES: &str = r"
         SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')
     ORDER BY 1, 2, 6, 7, 8";
 
-/// Turns off MySQL's cache of table statistics, which include the counters. MariaDB has no such
-/// cache, and ignores the comment.
+/// A statement that disables MySQL's cache of table statistics, so that auto-increment values are
+/// read fresh. MariaDB has no such cache, and ignores the versioned comment.
 const MYSQL_FRESH_COUNTERS: &str =
     "SET /*!80000 information_schema_stats_expiry = 0, */ @highwater = 0";
 
@@ -35,7 +36,8 @@ const MYSQL_FRESH_COUNTERS: &str =
 struct CounterColumn {
     table: TableName,
     name: String,
-    /// Whether the column stores the counter's values as they are.
+    /// Whether the column stores the sequence's values unmodified, rather than an expression
+    /// computed from them.
     is_plain: bool,
 }
 
@@ -49,7 +51,8 @@ struct Counter {
     increment: i128,
     /// The lowest and the highest value of a PostgreSQL sequence.
     bounds: Option<[i128; 2]>,
-    /// The next value. `None` until it is read, and if the user may not read it.
+    /// The next value that the counter will generate. `None` if it has not been read yet, or the
+    /// user lacks the privilege to read it.
     next: Option<i128>,
 }
 
@@ -65,7 +68,8 @@ impl Counter {
         }
     }
 
-    /// Returns true if this counter of the target takes the place of a counter of the source.
+    /// Returns true if this sequence or auto-increment counter in the target corresponds to
+    /// `original` in the source.
     fn replaces(&self, original: &Self, names: &TargetNames) -> bool {
         let feeds = |wanted: &CounterColumn| {
             let (table, name) = (names.of(&wanted.table), wanted.name.to_lowercase());
@@ -77,12 +81,13 @@ impl Counter {
             && (has_name || original.columns.iter().any(feeds))
     }
 
-    /// Returns the value that the counter reaches last.
+    /// Returns the greatest of `values` for an ascending counter, or the least for a descending
+    /// one.
     fn furthest(&self, values: impl Iterator<Item = i128>) -> Option<i128> {
         if self.increment > 0 { values.max() } else { values.min() }
     }
 
-    /// Returns the statement after which the counter's next value is `next`.
+    /// Returns the SQL statement that makes `next` the counter's next value.
     fn setting(&self, engine: Engine, next: i128) -> String {
         let name = self.name.quoted(engine);
         let last = next - self.increment;
@@ -97,7 +102,8 @@ impl Counter {
     }
 }
 
-/// A sequence or auto-increment counter that does not continue in the target where the source's ends.
+/// A problem with a sequence or auto-increment counter: the target's counter is behind, is missing,
+/// or cannot be checked.
 #[derive(Clone, Debug)]
 pub enum CounterGap {
     /// The target's counter would return values that have been used.
@@ -108,19 +114,19 @@ pub enum CounterGap {
         object: String,
         /// The value that the counter returns next.
         next: i128,
-        /// The value that it should return next.
+        /// The value that the target's counter should return next to avoid reusing values.
         wanted: i128,
         /// The SQL statement that advances the counter.
         statement: String,
     },
-    /// The target has no counter in the place of the source's.
+    /// The target has no counter that corresponds to a counter of the source.
     Missing {
         /// The source's counter.
         label: String,
     },
     /// The user may not read a sequence.
     Unreadable {
-        /// `source` or `target`.
+        /// The database in which the sequence cannot be read: `source` or `target`.
         role: &'static str,
         /// The quoted name of the sequence.
         object: String,
@@ -142,8 +148,8 @@ impl fmt::Display for CounterGap {
 }
 
 impl Database {
-    /// Lists counters without their sequences' values. In MySQL, only the databases of `tables` are
-    /// searched.
+    /// Lists the database's sequences and auto-increment counters, without reading the sequences'
+    /// current values. In MySQL, only the databases of `tables` are searched.
     async fn counters(&mut self, tables: &[TableName]) -> Result<Vec<Counter>, Error> {
         if self.engine == Engine::MySql {
             return self.mysql_counters(&schema_list(self.engine, tables)).await;
@@ -217,7 +223,8 @@ impl Database {
         Ok(())
     }
 
-    /// Returns the value that follows all values in a counter's columns, unless they have none.
+    /// Returns the next counter value after all values already stored in the columns that use the
+    /// counter. Returns `None` if those columns are empty.
     async fn after_rows(&mut self, counter: &Counter) -> Result<Option<i128>, Error> {
         let (engine, mut values) = (self.engine, Vec::new());
         let function = if counter.increment > 0 { "MAX" } else { "MIN" };

@@ -26,7 +26,8 @@ pub struct ForeignKey {
     pub parent: TableName,
     /// False for a PostgreSQL constraint that is `NOT VALID`, which existing rows may violate.
     pub is_validated: bool,
-    /// A query for the referring columns of the rows whose referenced row does not exist.
+    /// An SQL query that finds the rows which violate this foreign key, and selects their foreign
+    /// key columns.
     pub violations: String,
 }
 

@@ -73,8 +73,8 @@ impl Database {
     }
 }
 
-/// Describes each index of a compared table that its copy lacks. An index of a column that was left
-/// out on purpose does not count.
+/// Returns a message for each index of a source table that its target table lacks. Indexes on
+/// columns that were deliberately left out are ignored.
 pub(super) async fn missing(
     source: &mut Database,
     target: &mut Database,

@@ -27,7 +27,7 @@ pub struct LargeObject {
     pub digest: String,
 }
 
-/// The large objects of a source that belong in its copy.
+/// The PostgreSQL large objects in the source that should also exist in the target.
 #[derive(Debug)]
 pub struct LargeObjectSelection {
     /// The number of selected objects.
@@ -36,7 +36,8 @@ pub struct LargeObjectSelection {
     only: Option<BTreeSet<u32>>,
 }
 
-/// Consecutive large objects of the source, and the target's objects with the same numbers.
+/// A batch of the source's large objects in OID order, with the target's large objects that have
+/// the same OIDs.
 #[derive(Debug)]
 pub struct LargeObjectPage {
     /// The source's objects, in the order of their numbers.
@@ -76,8 +77,8 @@ impl LargeObjectPage {
 }
 
 impl Database {
-    /// Returns a limited number of the large objects of a PostgreSQL database, in the order of their
-    /// numbers and beginning after the given one.
+    /// Returns the next batch of a PostgreSQL database's large objects in OID order, starting after
+    /// the object `after`.
     ///
     /// # Errors
     /// If the user may not read an object, or the statement fails.
@@ -106,11 +107,10 @@ impl Database {
         objects.ok_or_else(|| self.session.unusable("a large object has no size"))
     }
 
-    /// Returns the large objects that belong in a copy of the tables of `scope`. `is_hidden` tells
-    /// whether the copy leaves out a column of a table.
+    /// Selects the large objects that the target should have when the tables in `scope` are copied.
     ///
-    /// If the copy leaves out a column that can refer to an object, only the objects of the other
-    /// such columns are selected.
+    /// `is_hidden` returns true for a column that is not copied. If such a column can refer to
+    /// large objects, only the objects that the copied columns refer to are selected.
     ///
     /// # Errors
     /// If a query fails.

@@ -58,14 +58,16 @@ pub struct Note {
 pub struct Scope<'a> {
     /// The selected tables.
     pub tables: &'a [Listed],
-    /// The rule that names their copies.
+    /// The mapping from source table names to target table names.
     pub names: &'a TargetNames,
-    /// Whether every table is selected, so that objects without a table count too.
+    /// Whether all tables are selected. If so, objects that belong to no table, such as standalone
+    /// sequences, are included too.
     pub is_whole: bool,
 }
 
-/// Returns the differences that a comparison of rows cannot find. `reports` is the result of that
-/// comparison. A check that fails becomes a note.
+/// Compares objects other than rows, such as indexes and sequences, and returns the differences.
+///
+/// `reports` is the result of the row comparison. A check that fails is reported as a note.
 ///
 /// # Errors
 /// If a connection breaks.
@@ -99,7 +101,8 @@ pub async fn notes(
     Ok(notes)
 }
 
-/// Describes the parent tables whose queries do not return their children's rows in the target.
+/// Returns a message for each partitioned or inherited parent table of the source that does not
+/// include its children's rows in the target.
 async fn missing_parents(
     source: &mut Database,
     target: &mut Database,

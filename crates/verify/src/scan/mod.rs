@@ -31,12 +31,13 @@ const MAX_REPLANS: u32 = 8;
 /// The maximum number of rows that one scan of a table without a key may return.
 const SCAN_ROWS: u64 = 200_000;
 
-/// The memory limit for rows that differ and await a recheck, counted in column values. At this
-/// limit the scan pauses and rechecks those rows.
+/// The maximum number of column values kept in memory for differing rows. When it is reached, the
+/// scan pauses and rechecks those rows.
 const MAX_SUSPECT_CELLS: usize = 1_000_000;
-/// Fixed memory overhead of a key that awaits a recheck, expressed as a number of columns.
+/// The fixed memory cost of each differing row that awaits a recheck, counted as this many extra
+/// column values.
 const SUSPECT_OVERHEAD: usize = 16;
-/// Number of reported keys at which the scan of a table ends.
+/// The scan of a table stops early once this many differing keys have been reported.
 const MAX_REPORTED_KEYS: usize = 10_000;
 
 /// The pause between two checks for a table or column that the target lacks.
@@ -203,9 +204,11 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Compares every row of the database with index `lead`, in that database's key order. Returns
-    /// false if the other database had too many rows in a range, so that some of them were not
-    /// read.
+    /// Compares a table range by range, in the key order of one database. `lead` selects that
+    /// database: 0 for the source, 1 for the target.
+    ///
+    /// Returns false if some rows of the other database were not read, because a range had too many
+    /// there.
     async fn scan_ranges(&mut self, at: usize, pair: &Pair, lead: usize) -> Result<bool, Error> {
         let most = self.options.chunk_rows.max(MIN_CHUNK_ROWS);
         let (mut size, mut after, mut replans, mut is_covered) =
@@ -256,7 +259,8 @@ impl Comparison<'_> {
         Ok(is_covered)
     }
 
-    /// Compares a table without a key. Every statement reads the whole table.
+    /// Compares a table without a key by grouping its rows into hash buckets and comparing the
+    /// buckets' checksums. Each query scans the whole table.
     async fn scan_buckets(&mut self, at: usize, pair: &Pair) -> Result<(), Error> {
         (self.progress)(&format!("comparing {}, which has no key", self.reports[at].source));
         let keep = |sums: &mut BTreeMap<String, Vec<String>>, row: Fields| {

@@ -18,8 +18,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const MAX_WINDOWS: u32 = 10;
 
 impl Comparison<'_> {
-    /// Reads every suspect (a key whose rows have differed so far) again, and drops those that are
-    /// now equal. Returns the observation for each suspect.
+    /// Reads every row that has differed so far from both databases again, and forgets those that
+    /// are now equal. Returns the result for each row.
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
         let (mut observed, mut failures) = (Vec::new(), Vec::new());
         for (at, Open { pair, suspects, .. }) in &mut self.open {
@@ -50,8 +50,10 @@ impl Comparison<'_> {
         self.open.values().flat_map(|table| table.suspects.values())
     }
 
-    /// Rereads the differing rows until none has become equal for the duration `Options::recheck`.
-    /// Then reports the rows that still differ.
+    /// Rereads the differing rows while replication catches up, and then reports those that still
+    /// differ.
+    ///
+    /// It stops waiting once no row has become equal for the duration `Options::recheck`.
     pub(super) async fn settle(&mut self) -> Result<(), Error> {
         let (window, began) = (self.options.recheck, Instant::now());
         let (mut caught_up, mut pause) = (began, MIN_PAUSE);

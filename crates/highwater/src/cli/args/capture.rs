@@ -18,7 +18,7 @@ Examples:
 The password comes from the URL, from PGPASSWORD, MYSQL_PWD, SQLCMDPASSWORD or ORACLE_PASSWORD, from
 ~/.pgpass or ~/.my.cnf, or from a prompt. Other users of the machine can see a password in the URL.";
 
-/// `highwater capture`
+/// The arguments of `highwater capture`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CaptureArguments {
@@ -51,7 +51,8 @@ pub(crate) struct CaptureArguments {
     pub(crate) foreground: ForegroundArguments,
 }
 
-/// The flags of the server that a command runs if it finds none.
+/// Flags for the foreground server, which a command starts in its own process if no server is
+/// running.
 #[derive(Debug, Args)]
 pub(crate) struct ForegroundArguments {
     /// Configuration file (TOML) of the foreground server.

@@ -12,7 +12,7 @@ Examples:
   highwater cutover postgres://app@db1/shop postgres://app@db2/shop
   highwater cutover postgres://app@db1/shop postgres://app@db2/shop --finish";
 
-/// `highwater cutover`
+/// The arguments of `highwater cutover`.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{EXAMPLES}\n{PASSWORDS}"))]
 pub(crate) struct CutoverArguments {

@@ -1,4 +1,5 @@
-//! The command line, as `--help` shows it. Uses nothing else in `cli`.
+//! Definitions of the command-line arguments and their help text. This module depends on no other
+//! module of `cli`.
 
 pub(crate) mod capture;
 pub(crate) mod cutover;
@@ -43,7 +44,8 @@ pub(crate) struct Cli {
     #[arg(long, global = true, env = "HIGHWATER_URL", default_value = DEFAULT_URL)]
     pub(crate) url: String,
 
-    /// Whether `--url` was given more explicitly than `--bootstrap`, and so selects the brokers.
+    /// Whether `topic` commands get their Kafka brokers from the server at `--url`, instead of from
+    /// `--bootstrap`.
     #[arg(skip)]
     pub(crate) url_selects_brokers: bool,
 
@@ -186,7 +188,7 @@ pub(crate) enum Command {
     },
 }
 
-/// `highwater snapshot`
+/// The arguments of `highwater snapshot`.
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotArguments {
     /// The connector name.
@@ -214,7 +216,7 @@ pub(crate) struct SnapshotArguments {
     pub(crate) cancel: bool,
 }
 
-/// `highwater backup`
+/// The arguments of `highwater backup`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArguments {
     /// The backup folder; created if missing. With a running server, it must be inside backup.dir and is
@@ -225,7 +227,7 @@ pub(crate) struct BackupArguments {
     pub(crate) data_dir: Option<PathBuf>,
 }
 
-/// `highwater restore`
+/// The arguments of `highwater restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArguments {
     /// The backup folder.
@@ -458,7 +460,8 @@ pub(crate) enum StreamCommand {
     },
 }
 
-/// A consumer's retention requirements for a trail. Times are in seconds.
+/// The flags of `highwater stream plan`, which describe the consumer outage to plan for. Times are
+/// in seconds.
 #[derive(Args, Debug)]
 pub(crate) struct Objective {
     /// The longest expected consumer outage, such as 90m, 24h or 3d.

@@ -82,11 +82,11 @@ pub(crate) struct SetOffset {
 }
 
 impl SetOffset {
-    /// Splits the positional arguments into `FIELD=VALUE` pairs and the count of `--allow-skip
-    /// COUNT`.
+    /// Splits the positional arguments into `FIELD=VALUE` pairs and the optional `COUNT` of
+    /// `--allow-skip COUNT`.
     ///
-    /// clap cannot do this, because the count is optional, so the word after the flag may also be a
-    /// field or the connector name.
+    /// clap cannot do this split, because the word after `--allow-skip` may be a count, a field or
+    /// the connector name.
     pub(crate) fn fields_and_count(&self) -> Result<(Vec<String>, Option<&str>), CliError> {
         let mut count = self.allow_skip.as_deref().filter(|it| !it.is_empty());
         let mut fields = Vec::new();
@@ -101,8 +101,8 @@ impl SetOffset {
         Ok((fields, count))
     }
 
-    /// Builds the target of an offset move from `--to`, `--scn` or the field arguments, as the text
-    /// that the server's plan route accepts.
+    /// Returns the position to move the offset to, as text for the server's offset planning
+    /// endpoint. The position comes from `--to`, `--scn` or the `FIELD=VALUE` arguments.
     pub(crate) fn target(&self, fields: &[String]) -> Result<String, CliError> {
         let removed = self.remove.iter().map(|field| format!("{field}=null"));
         Ok(match (&self.to, self.to_scn.scn) {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// `highwater oracle`
+/// The subcommands of `highwater oracle`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OracleCommand {
     /// Print the SQL script that a DBA runs to prepare a database; needs no server.
@@ -75,7 +75,7 @@ pub(crate) enum OracleCommand {
     },
 }
 
-/// `highwater oracle setup-sql`
+/// The arguments of `highwater oracle setup-sql`.
 #[derive(Debug, Args)]
 pub(crate) struct SetupSql {
     /// The user to create. Defaults to c##cdc, or to cdc if it is not a common user.
@@ -101,8 +101,8 @@ pub(crate) enum PlatformArgument {
     Rds,
 }
 
-/// Accepts only a name that needs no quotes, because the name is written into a script that SYS
-/// runs.
+/// Accepts only an Oracle identifier that needs no quoting. This prevents SQL injection into the
+/// setup script, which runs as `SYS`.
 fn identifier(name: &str) -> Result<String, &'static str> {
     let fits = name.starts_with(|it: char| it.is_ascii_alphabetic())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "_$#".contains(it));
@@ -112,7 +112,7 @@ fn identifier(name: &str) -> Result<String, &'static str> {
     )
 }
 
-/// `highwater oracle journal`
+/// The subcommands of `highwater oracle journal`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum JournalCommand {
     /// Read the journal and report what the next start would do. Exit code 1 if the start would fail.
@@ -122,7 +122,7 @@ pub(crate) enum JournalCommand {
     },
 }
 
-/// `highwater oracle resnapshot`
+/// The arguments of `highwater oracle resnapshot`.
 #[derive(Debug, Args)]
 pub(crate) struct Resnapshot {
     /// The connector name.
@@ -144,7 +144,7 @@ pub(crate) struct Resnapshot {
     pub(crate) resume: bool,
 }
 
-/// `highwater oracle translate`
+/// The arguments of `highwater oracle translate`.
 #[derive(Debug, Args)]
 pub(crate) struct Translate {
     /// The old connector, as JSON or properties; - for standard input.
@@ -179,7 +179,8 @@ pub(crate) struct ToScn {
     pub(crate) forget_released: Option<Vec<String>>,
 }
 
-/// See `cdc.decode.quoting`.
+/// The ways in which `LogMiner` escapes quotes in `SQL_REDO` strings. Matches the setting
+/// `cdc.decode.quoting`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum QuotingArgument {
     /// Quotes are doubled, as in standard SQL.

@@ -22,7 +22,7 @@ Examples:
   highwater verify postgres://app@db1/shop postgres://app@db2/shop
   highwater verify mysql://app@db1/shop postgres://app@db2/reports --tables orders --json";
 
-/// The two databases of a command.
+/// The URLs of the source database and the target database.
 #[derive(Debug, Args)]
 pub(crate) struct DatabaseUrls {
     /// The source, as postgres://USER[:PASSWORD]@HOST[:PORT]/DATABASE[?sslmode=…], or the same with
@@ -34,7 +34,8 @@ pub(crate) struct DatabaseUrls {
     pub(crate) target: String,
 }
 
-/// The parts of the source's schema that the target's new tables get.
+/// The values of `--schema`, which selects how much of the source schema is copied to new target
+/// tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum SchemaLevel {
     /// Columns and primary keys.
@@ -45,7 +46,7 @@ pub(crate) enum SchemaLevel {
     Full,
 }
 
-/// `highwater replicate`
+/// The arguments of `highwater replicate`.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{REPLICATE_EXAMPLES}\n{PASSWORDS}"))]
 pub(crate) struct ReplicateArguments {
@@ -86,7 +87,7 @@ pub(crate) struct ReplicateArguments {
     pub(crate) foreground: ForegroundArguments,
 }
 
-/// `highwater verify`
+/// The arguments of `highwater verify`.
 #[derive(Debug, Args)]
 #[command(after_help = format!("{VERIFY_EXAMPLES}\n{PASSWORDS}"))]
 pub(crate) struct VerifyArguments {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// `highwater servicenow`
+/// The subcommands of `highwater servicenow`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceNowCommand {
     /// Translate the configuration of a Confluent ServiceNow source or sink connector.

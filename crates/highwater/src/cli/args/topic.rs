@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// `highwater topic …`
+/// The arguments of `highwater topic`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicArguments {
     /// Kafka brokers as HOST:PORT, separated by commas. [default: those of the server at --url, if
@@ -160,7 +160,7 @@ pub(crate) struct TopicRead {
     pub(crate) follow: bool,
 }
 
-/// `highwater topic restore`
+/// The arguments of `highwater topic restore`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicRestore {
     /// The backup or archive folder. With a running server, it must be archive.dir or inside backup.dir.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// `highwater user …`
+/// The arguments of `highwater user`.
 #[derive(Debug, Args)]
 pub(crate) struct UserArguments {
     /// The users file; created when the first user is added.
@@ -55,7 +55,7 @@ A grant has the form 'OPERATION KIND NAME'.
   KIND       topic, group, transactional-id, connector, stream, table, column, or cluster (no NAME)
   NAME       a resource name; a trailing * matches every name with that prefix";
 
-/// A new user.
+/// The arguments of `highwater user add`.
 #[derive(Debug, Args)]
 pub(crate) struct UserAdd {
     /// The user name.
@@ -73,7 +73,7 @@ pub(crate) struct UserAdd {
     pub(crate) source: PasswordSource,
 }
 
-/// A token of a user.
+/// The arguments of `highwater user token`.
 #[derive(Debug, Args)]
 pub(crate) struct UserToken {
     /// The user name.
@@ -108,8 +108,8 @@ pub(crate) struct UserChange {
     pub(crate) revoke: Vec<String>,
 }
 
-/// The source of a password: a file, an environment variable, or by default standard input, without
-/// echo on a terminal. Passwords are never command-line arguments.
+/// Flags that select a file or an environment variable to read a password from. The default is
+/// standard input, without echo on a terminal. A password is never a command-line argument.
 #[derive(Debug, Args)]
 pub(crate) struct PasswordSource {
     /// File that contains only the password. By default, the password is read from standard input.
@@ -120,7 +120,7 @@ pub(crate) struct PasswordSource {
     pub(crate) password_env: Option<String>,
 }
 
-/// A role.
+/// The roles that can be assigned to a user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum RoleName {
     /// Can view resources, their state and their settings. Cannot read records.

@@ -1,4 +1,5 @@
-//! Prints a captured stream, and reports the connector's warnings and failure meanwhile.
+//! Prints the changes that `highwater capture` receives, and reports the source connector's
+//! warnings and failure while doing so.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ use crate::output::{self, Output};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the file that holds the last printed position, or `None` if none can be written.
+/// Returns the path of the checkpoint file that stores the last printed stream position. Returns
+/// `None` if no such file can be written.
 pub(super) fn checkpoint(cluster_id: &str, name: &str) -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
     let folder =
@@ -74,7 +76,8 @@ pub(crate) async fn supervise(api: &Api, name: &str, printed: &mut HashSet<Strin
     }
 }
 
-/// Prints the connector's warnings that have appeared since [`supervise`] last looked.
+/// Prints the connector's current warnings, except those in `printed`, which the user has already
+/// seen.
 pub(crate) async fn print_new_warnings(api: &Api, name: &str, printed: &HashSet<String>) {
     let status = Watch::new(api, name).status().await.unwrap_or_default();
     for note in warnings(&status).into_iter().filter(|note| !printed.contains(*note)) {

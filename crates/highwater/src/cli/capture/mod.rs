@@ -1,4 +1,5 @@
-//! `highwater capture`: from a database URL to a change feed. Uses `connector`, `stream` and `server`.
+//! `highwater capture`: creates a source connector and a stream for a database URL, and prints the
+//! database's changes. Depends on the `connector`, `stream` and `server` modules.
 
 pub(super) mod follow;
 pub(super) mod plan;
@@ -23,7 +24,7 @@ use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
 use plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
 
-/// Error codes of the database checks that report that a requested table would not be captured.
+/// Error codes with which the database checks report that a requested table cannot be captured.
 const TABLE_CODES: [&str; 6] = [
     "MYSQL_TABLE_MISSING",
     "PG_TABLE_MISSING",
@@ -59,8 +60,10 @@ pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|it| !it.is_empty())
 }
 
-/// Runs `work` against the server at `--url`. If `foreground` is given and nothing listens at the
-/// default address or `--http-listen`, starts a server in this process first.
+/// Runs `work` against the server at `--url`.
+///
+/// If `foreground` is given and no server listens at the default address or at `--http-listen`, a
+/// server is first started in this process.
 ///
 /// `work` receives the API client, the response to `GET /`, and whether the server runs in this
 /// process.
@@ -122,7 +125,8 @@ fn print(plan: &Plan) -> Result<(), CliError> {
     Ok(output::json(&json!({ "name": plan.name, "config": config }))?)
 }
 
-/// Sets up the pipeline and follows it. `root` is the server's answer to `GET /`.
+/// Creates the source connector and its stream, and then prints the captured changes. `root` is the
+/// server's response to `GET /`.
 async fn capture(
     cli: &Cli,
     arguments: &CaptureArguments,
@@ -190,7 +194,8 @@ fn is_login_refused(findings: &[Value]) -> bool {
     })
 }
 
-/// Checks the database before anything is created, and asks for a password if it needs one.
+/// Builds the source connector's configuration, and has the server check it against the database.
+/// Prompts for a password if the database requires one. Creates nothing.
 pub(super) async fn checked_config(
     api: &Api,
     plan: &mut Plan,
@@ -336,13 +341,14 @@ async fn summary(
     )
 }
 
-/// Returns the `--url` flag to append to a suggested command, or an empty string if the server has
-/// the default URL.
+/// Returns the `--url` flag to append to a command that is suggested to the user. Returns an empty
+/// string if the server has the default URL.
 pub(super) fn url_flag(api: &Api) -> String {
     if api.url == DEFAULT_URL { String::new() } else { format!(" --url {}", shell_word(&api.url)) }
 }
 
-/// Explains what happens when the foreground server stops.
+/// Returns the message that tells the user that Ctrl-C stops the foreground server, and what the
+/// source database retains afterwards.
 pub(super) fn foreground_note(form: &dyn UrlForm) -> String {
     format!(
         "Status and Remove work while this command runs. Ctrl-C stops the server. {}",

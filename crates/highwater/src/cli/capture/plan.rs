@@ -38,7 +38,8 @@ impl<'a> From<&'a CaptureArguments> for Request<'a> {
     }
 }
 
-/// The connector that the arguments describe.
+/// The name and settings of the source connector to create or update, derived from the command-line
+/// arguments.
 pub(crate) struct Plan {
     pub(crate) name: String,
     pub(crate) database: String,
@@ -48,10 +49,11 @@ pub(crate) struct Plan {
     pub(crate) given: Map<String, Value>,
     /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
-    /// Whether the arguments select tables or databases, and so replace an earlier run's selection.
+    /// Whether the arguments select tables or databases. If so, that selection replaces the
+    /// selection of an existing connector.
     has_selection: bool,
-    /// The table list that `--tables` means without the URL's schema. A connector that has this list
-    /// keeps it, because release 0.2.0 ignored the schema.
+    /// The table include list for `--tables` as release 0.2.0 built it, which ignored the schema in
+    /// the URL. An existing connector with exactly this list keeps it.
     plain_tables: Option<Value>,
 }
 
@@ -119,7 +121,8 @@ impl Plan {
         Ok(Self { name, database, form, given, defaults, has_selection, plain_tables })
     }
 
-    /// Returns the source's name for a key that most sources share, such as [`PASSWORD`].
+    /// Translates a common configuration key, such as [`PASSWORD`], into the name that this type of
+    /// source connector uses.
     pub(crate) fn key(&self, common: &'static str) -> &'static str {
         self.form.key(common)
     }

@@ -37,14 +37,16 @@ pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CliError> {
     }
 }
 
-/// Returns the `connector update` command to suggest after a failure. An update also restarts the
-/// tasks, so it works whether the file or the source was corrected.
+/// Returns the `connector update` command to suggest after a connector fails. An update also
+/// restarts the tasks, so it helps whether the user fixes the connector file or the source
+/// database.
 fn update_command(name: &str, file: &Path) -> String {
     let file = if file.is_file() { shell_word(&file.to_string_lossy()) } else { "FILE".to_owned() };
     format!("highwater connector update {} --file {file}", shell_word(name))
 }
 
-/// Replaces the configuration of an existing connector. A misspelt name does not create one.
+/// Replaces the configuration of an existing connector. Fails if the connector does not exist, so
+/// that a misspelled name does not create a new one.
 pub(crate) async fn update(
     api: &Api,
     name: &str,
@@ -83,7 +85,8 @@ pub(crate) fn patched(keys: &[String], unset: &[String]) -> Result<Map<String, V
     set.chain(unset.iter().map(|key| Ok((key.clone(), Value::Null)))).collect()
 }
 
-/// Sends a configuration change. Returns the server's answer and a watch on the restarted tasks.
+/// Sends a connector configuration change to the server. Returns the server's response, and a
+/// `Watch` with which to wait for the restarted tasks.
 pub(crate) async fn reconfigure<'a>(
     api: &'a Api,
     method: Method,
@@ -124,7 +127,8 @@ pub(crate) async fn validate(api: &Api, file: &Path, connect: bool) -> Result<Re
     Ok(Report::new(document, text))
 }
 
-/// Validates a configuration at the server. Returns the source's findings if it was contacted.
+/// Has the server validate a connector configuration. If the server also connected to the source
+/// database, returns the findings of its prerequisite checks.
 pub(crate) async fn check(
     api: &Api,
     name: &str,
@@ -173,8 +177,8 @@ pub(crate) fn own_name(file: &Path) -> &str {
     stem.filter(|stem| *stem != "-").unwrap_or_default()
 }
 
-/// Reads a connector file, and prints a warning for each ambiguity. `unnamed` is the connector's
-/// name if the file has none.
+/// Reads a connector configuration file, and prints a warning for each ambiguous entry. `unnamed`
+/// is the connector name to use if the file specifies none.
 pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
     let declaration = parse(file, unnamed)?;
     for ambiguity in &declaration.ambiguities {

@@ -118,7 +118,8 @@ async fn check_config(
     doctor::prerequisites(&findings, "run this command again")
 }
 
-/// Rejects an offset from which this server could not resume. Runs before Debezium is stopped.
+/// Fails if Highwater could not resume from the Debezium connector's offset. Call it before
+/// stopping the Debezium connector.
 fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(), CliError> {
     let offset = &offsets["offsets"][0]["offset"];
     let is_unfinished = !offset["snapshot"].is_null()
@@ -201,7 +202,8 @@ fn notes(theirs: &Value, offsets: &Value, no_offset: bool) -> Vec<String> {
     .collect()
 }
 
-/// Stops the connector, and waits until its task is gone, so that its offset is final.
+/// Stops the connector in Kafka Connect and waits until its task has ended, so that its stored
+/// offset no longer changes.
 async fn stop(connect: &Api, path: &str) -> Result<(), CliError> {
     connect.call(Method::PUT, &format!("{path}/stop"), None).await?;
     let deadline = Instant::now() + STOP_TIMEOUT;

@@ -1,5 +1,5 @@
-//! The Oracle part of `highwater connector import`. The configuration is translated, and the offset
-//! becomes its `cdc.start.scn`.
+//! Imports a Debezium Oracle connector for `highwater connector import`. Translates the
+//! configuration, and sets `cdc.start.scn` from Debezium's stored offset.
 
 use std::collections::BTreeMap;
 

@@ -103,8 +103,8 @@ async fn restart(
     watch.report((document, "restarted"), wait, &retry_commands(name)).await
 }
 
-/// Stops a connector, and reports the log that the source database keeps for it while it is
-/// stopped.
+/// Stops a connector. Also reports the transaction log, such as WAL, that the source database
+/// retains for the stopped connector.
 async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
@@ -128,8 +128,8 @@ fn stopped(name: &str, status: &Value) -> String {
     }
 }
 
-/// Deletes a connector, and reports the log that the source database still keeps for it. After the
-/// deletion, no status shows that information.
+/// Deletes a connector. Also reports the transaction log, such as WAL, that the source database
+/// still retains for it, because no status shows that after the deletion.
 async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     let path = format!("/connectors/{}", segment(name));
     let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
@@ -146,7 +146,8 @@ async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// Describes what remains after a connector is deleted.
+/// Returns the message that tells the user what remains after a connector is deleted, such as its
+/// topics and offsets.
 fn deleted(status: &Value) -> &'static str {
     if is_sink(status) {
         "deleted; the topics that it read, the offsets of its group and what it wrote stay"
@@ -166,13 +167,14 @@ async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
     Ok(Report::new(document, text))
 }
 
-/// Maximum wait for a stopped connector's status to report the log that the source database keeps
-/// for it.
+/// Maximum wait for a stopped connector's status to show how much transaction log the source
+/// database retains for the connector.
 const HOLD_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits for the report of the log that the source database keeps for a stopped connector.
+/// Waits until a stopped connector's status shows the transaction log, such as WAL, that the source
+/// database retains for it. Returns that part of the status.
 ///
-/// Returns null for a sink, if the database keeps nothing, or on a timeout.
+/// Returns JSON null for a sink, if the database retains nothing, or on a timeout.
 pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     let until = Instant::now() + HOLD_REPORT_TIMEOUT;
     loop {
@@ -185,8 +187,8 @@ pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
     }
 }
 
-/// Formats the report of the log that a source database keeps for a connector, and its remedy, as
-/// the suffix of a message.
+/// Returns a message suffix that describes the transaction log that the source database retains for
+/// a connector. The suffix includes the remedy, if `hold` has one.
 pub(crate) fn kept(hold: &Value) -> String {
     match (hold["says"].as_str(), hold["do"].as_str()) {
         (Some(says), Some(remedy)) => format!("; {says}\n  do    {remedy}"),

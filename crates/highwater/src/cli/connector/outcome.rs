@@ -14,12 +14,12 @@ use crate::output::{self, Report, shell_word};
 /// first read can fail.
 const STABLE: Duration = Duration::from_millis(500);
 
-/// Time after which an unchanged status from another worker is accepted as current. Such a status
-/// has no timestamp to show whether it predates the command.
+/// Time after which a task status from another worker is trusted even though it has not changed.
+/// Such a status has no timestamp, so it could be from before this command.
 const REMOTE_DELAY: Duration = Duration::from_secs(3);
 
-/// A watch on one connector that distinguishes the tasks' new states from their states before the
-/// command.
+/// Polls a connector's status after a command has changed the connector. Ignores task states that
+/// date from before the change.
 pub(crate) struct Watch<'a> {
     api: &'a Api,
     name: &'a str,
@@ -142,7 +142,8 @@ fn mark(part: &Value) -> Value {
     json!([part["id"], part["state"], part["highwater"]["since"]])
 }
 
-/// Returns the report for a connector that has not failed, with its warnings.
+/// Builds a command's success report, with the connector's state, current activity and warnings.
+/// `done` names the completed action.
 pub(crate) fn running(name: &str, mut document: Value, done: &str, status: &Value) -> Report {
     let state = output::plain(&status["connector"]["state"]);
     let mut text = format!("connector {name}: {done}, {state}: {}", doing(status));

@@ -1,4 +1,5 @@
-//! `highwater connector skip`: lists the row that stopped a task in `errors.skip.rows`.
+//! `highwater connector skip`: skips the row that stopped a task, by adding the row's ID to the
+//! connector's `errors.skip.rows` setting.
 
 use axum::http::Method;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};

@@ -94,8 +94,8 @@ fn standing(status: &Value) -> Vec<Fact> {
     facts
 }
 
-/// Lists the names of up to ten stale tables and the number of further ones. Returns `None` if no
-/// table is stale.
+/// Formats the names of up to ten stale tables, followed by a count of the remaining ones. Returns
+/// `None` if no table is stale.
 pub(crate) fn stale_summary<'a>(stale: impl IntoIterator<Item = &'a Value>) -> Option<String> {
     const NAMED: usize = 10;
     let mut names =
@@ -127,8 +127,8 @@ fn task(task: &Value) -> Vec<Fact> {
     [fact(&format!("task {}", part("id")), stands)].into_iter().chain(error(task)).collect()
 }
 
-/// Returns the output lines for a connector's or task's error: its code, the state that was
-/// preserved, and the remedy. The error message is printed on another line.
+/// Returns the output lines for the error of a connector or task: the error code, what data is
+/// safe, and the remedy. The caller prints the error message itself.
 fn error(part: &Value) -> Vec<Fact> {
     let error = part["highwater"]["error"].as_object();
     let given = |key: &str| Some(fact(key, output::plain(error?.get(key)?)));
@@ -153,8 +153,8 @@ fn positions(name: &str, offsets: &Value) -> Vec<Fact> {
     all.iter().take(OFFSETS).map(position).chain(more.map(|more| fact("offset", more))).collect()
 }
 
-/// Returns the output lines about the log that the source database keeps for the connector, with a
-/// remedy if the operator should act.
+/// Returns the output lines that describe the transaction log, such as WAL, that the source
+/// database retains for the connector. Includes a remedy if the operator should act.
 fn holding(status: &Value) -> Vec<Fact> {
     let hold = held(status).unwrap_or(Value::Null);
     let remedy = pressing(status).map(|_| fact("do", output::plain(&hold["do"])));
@@ -165,8 +165,8 @@ pub(crate) fn is_sink(status: &Value) -> bool {
     status["type"] == "sink"
 }
 
-/// Extracts from a connector's status the report of the log that the source database keeps for it.
-/// Returns `None` if the database has not been queried yet.
+/// Returns the part of a connector's status that describes the transaction log, such as WAL, that
+/// the source database retains. Returns `None` if the database has not been queried yet.
 pub(crate) fn held(status: &Value) -> Option<Value> {
     status["connector"]["highwater"].get("hold").cloned()
 }
@@ -185,8 +185,8 @@ fn running(status: &Value) -> String {
     }
 }
 
-/// Returns the most relevant task: a failed, restarting or unassigned one, in that order, or else
-/// the first task.
+/// Returns the status of the task that most needs attention. The order of preference is failed,
+/// restarting, unassigned, and finally the first task.
 pub(crate) fn telling(status: &Value) -> &Value {
     let all = tasks(status);
     let states = ["FAILED", RESTARTING, "UNASSIGNED"].into_iter();
@@ -194,8 +194,8 @@ pub(crate) fn telling(status: &Value) -> &Value {
     found.next().unwrap_or(&status["tasks"][0])
 }
 
-/// Returns the most relevant status: the connector's if it has failed or has no tasks, otherwise a
-/// task's.
+/// Returns the connector's own status entry if the connector has failed or has no tasks. Otherwise
+/// returns the entry of the task that most needs attention.
 fn part(status: &Value) -> &Value {
     let connector = &status["connector"];
     if connector["state"] == "FAILED" || tasks(status).is_empty() {
@@ -204,8 +204,8 @@ fn part(status: &Value) -> &Value {
     telling(status)
 }
 
-/// Describes the log that the source database keeps for the connector. Returns `None` unless the
-/// task is not running or the retained log is too large.
+/// Returns a warning about the transaction log that the source database retains for the connector.
+/// There is a warning only if the task is not running or the retained log is too large.
 fn pressing(status: &Value) -> Option<String> {
     let hold = held(status)?;
     let reads = telling(status)["state"] == "RUNNING";
@@ -224,7 +224,8 @@ pub(crate) fn doing(status: &Value) -> String {
     }
 }
 
-/// Returns the activity of a connector or task, or else the first line of its trace.
+/// Returns the current activity of a connector or task. If it reports none, returns the first line
+/// of its error trace.
 fn said(part: &Value) -> Option<String> {
     let mut texts = [&part["highwater"]["activity"], &part["trace"]].into_iter();
     Some(texts.find_map(Value::as_str)?.lines().next()?.to_owned())

@@ -1,4 +1,5 @@
-//! Notices that the source is written during or after a cut-over, and builds the SQL that prevents it.
+//! Detects writes to the source database during or after a cut-over, and builds the SQL that makes
+//! the source read-only.
 
 use highwater_verify::Engine;
 use serde_json::Value;
@@ -22,8 +23,10 @@ pub(super) fn indented(statements: &[String]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Waits for a barrier. Returns a phrase for the first record of the trail from `offset` on, or
-/// `None` if there is no record.
+/// Checks whether the source database has changed since the trail topic ended at `offset`. Returns
+/// a description of the first change for an error message, or `None` if there is no change.
+///
+/// First waits until the source connector has written all changes committed so far.
 async fn first_change(
     api: &Api,
     pipeline: &Pipeline,
@@ -58,7 +61,8 @@ async fn first_change(
 }
 
 impl Cutover<'_> {
-    /// Fails if the trail has a record from `offset` on.
+    /// Fails if the source database has changed, that is, if the trail topic has a record at or
+    /// after `offset`.
     pub(super) async fn refuse_changes(
         &mut self,
         pipeline: &Pipeline,
@@ -70,7 +74,7 @@ impl Cutover<'_> {
         }
     }
 
-    /// Returns the error for a change of the source during the cut-over.
+    /// Returns the error that reports that the source database was written to during the cut-over.
     pub(super) async fn still_written(&mut self, pipeline: &Pipeline, subject: &str) -> CliError {
         let statements = match self.read_only_sql(pipeline).await {
             Ok(statements) => indented(&statements),
@@ -113,8 +117,8 @@ impl Cutover<'_> {
             .remedy(remedy))
     }
 
-    /// Returns the statements that keep applications from writing to the source, and that leave the
-    /// target writable.
+    /// Returns SQL statements that stop applications from writing to the source database. The
+    /// target database stays writable, even on the same server.
     pub(super) async fn read_only_sql(
         &mut self,
         pipeline: &Pipeline,

@@ -13,7 +13,7 @@ use crate::cli::topic::brokers;
 use crate::error::CliError;
 use crate::output::{self, items, plain, shell_word};
 
-/// The endings that a source connector's topics have after the trail's name.
+/// Suffixes that are appended to the trail name to form the names of a source connector's topics.
 const TOPIC_ENDINGS: [&str; 4] = ["", ".schema", ".state", ".signals"];
 
 impl Cutover<'_> {
@@ -53,7 +53,8 @@ impl Cutover<'_> {
         Ok(output::result(self.format, &document, text)?)
     }
 
-    /// Checks that a pipeline may be removed, and records that its removal has begun.
+    /// Checks that the pipeline has been cut over and is safe to remove. Then stores the phase
+    /// `Removing` in the target database.
     async fn begin_removal(
         &mut self,
         connectors: &[Connector],
@@ -104,7 +105,8 @@ impl Cutover<'_> {
         ))
     }
 
-    /// Deletes whatever is left of the connectors, the slot and the topics.
+    /// Deletes the pipeline's connectors, replication slot and topics. Skips those that are already
+    /// deleted.
     async fn remove(&mut self, marker: &Marker) -> Result<(), CliError> {
         let api = self.api;
         for (name, query) in [(&marker.sink, ""), (&marker.connector, "?release=true")] {

@@ -1,4 +1,5 @@
-//! Copies PostgreSQL's large objects under their own numbers.
+//! Copies PostgreSQL large objects from the source database to the target database, preserving
+//! their OIDs.
 
 use highwater_database::WritableSession;
 use highwater_verify::{
@@ -15,15 +16,15 @@ const PART_BYTES: usize = 1 << 20;
 /// The length of SQL text at which the collected statements are sent to the target.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// The result of [`copy`].
+/// The result of copying large objects to the target database.
 pub(super) struct Copied {
-    /// The number of objects that were written.
+    /// The number of large objects that were written to the target database.
     pub(super) written: u64,
-    /// The result that [`fingerprint`] had when the objects were compared.
+    /// A hash of the source's large objects at the time when they were compared with the target's.
     pub(super) fingerprint: String,
 }
 
-/// A hash of the numbers and contents of large objects.
+/// A running hash of the OIDs and contents of PostgreSQL large objects.
 struct Fingerprint(Context);
 
 impl Fingerprint {
@@ -52,10 +53,11 @@ pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CliErro
     Ok(hash.text())
 }
 
-/// Copies the selected objects that the target lacks or has with other contents. A later call therefore
-/// repairs an object whose copy was interrupted.
+/// Copies the selected large objects that are missing or different in the target database. Calling
+/// it again repairs an interrupted copy.
 ///
-/// Unless `may_replace` is true, an object with other contents is an error.
+/// Fails if `may_replace` is false and the target has a large object with the same OID but
+/// different contents.
 pub(super) async fn copy(
     source: &mut Database,
     target: &mut Database,

@@ -1,4 +1,5 @@
-//! Records the progress of a cut-over in the target, as one row of the sink's `highwater_tables`.
+//! Stores the progress of a cut-over in the target database, as one row of the sink's bookkeeping
+//! table `highwater_tables`.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::cli::endpoint::Endpoint;
 use crate::error::CliError;
 use crate::output::shell_word;
 
-/// The row's `target_table`. The sink does not read a row of this name.
+/// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
+/// cut-over's progress. The sink ignores this row.
 const ROW: &str = "'=cutover'";
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,11 +21,13 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Phase {
-    /// The target is verified, and the sink is being stopped. A change of the source resumes it.
+    /// The target database has been verified, and the sink is being stopped. If the source database
+    /// changes in this phase, the sink is resumed.
     Verified,
-    /// The sink is stopped for good. The target may lack objects that the sink must not meet.
+    /// The sink is permanently stopped. Schema objects that would interfere with the sink's writes
+    /// may not exist in the target database yet.
     Stopped,
-    /// Applications may use the target.
+    /// The cut-over is complete, and applications may use the target database.
     Done,
     /// `--finish` has found the source unchanged, and is removing the pipeline.
     Removing,
@@ -40,19 +44,21 @@ pub(super) struct Marker {
     /// The name of the source database.
     pub(super) database: String,
     pub(super) trail: String,
-    /// The end of the trail when the target was verified. Later records are changes of the source.
+    /// The end offset of the trail topic when the target database was verified. A record at or
+    /// after this offset means that the source database has changed since.
     pub(super) offset: u64,
     /// A hash of the source's large objects, if they were copied.
     pub(super) large_objects: Option<String>,
 }
 
 impl Marker {
-    /// Returns true if the cut-over has stopped the sink for good, and the pipeline still exists.
+    /// Returns true if the cut-over has permanently stopped the sink, and the pipeline has not been
+    /// removed yet.
     pub(super) fn is_final(&self) -> bool {
         (Phase::Stopped..=Phase::Removing).contains(&self.phase)
     }
 
-    /// Reads the markers of all pipelines into a database.
+    /// Reads the stored cut-over state of every pipeline that writes to the `target` database.
     pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Self>, CliError> {
         if target.engine == Engine::Postgres
             && target.value("SELECT to_regclass('highwater_tables')").await?.is_empty()
@@ -83,7 +89,7 @@ impl Marker {
         Ok(())
     }
 
-    /// Removes the marker of a sink, if it has one.
+    /// Deletes the stored cut-over state of `sink` from the target database, if there is any.
     pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CliError> {
         let mut reader = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
         if Self::read_all(&mut reader).await?.iter().any(|marker| marker.sink == sink) {
@@ -97,7 +103,8 @@ impl Marker {
     }
 }
 
-/// Fails if a cut-over has stopped the sink, because its target may be a live database.
+/// Fails if a cut-over has stopped `sink`. Such a sink must not be resumed, because applications
+/// may already be writing to the target database.
 pub(crate) async fn refuse_resumption(target: &mut Database, sink: &str) -> Result<(), CliError> {
     let is_final = |marker: &Marker| marker.sink == sink && marker.is_final();
     if !Marker::read_all(target).await?.iter().any(is_final) {

@@ -1,9 +1,9 @@
-//! `highwater cutover`: makes the target of a pipeline ready for applications, and stops the sink.
-//! Uses `replicate`, `verify` and `pipeline`.
+//! `highwater cutover`: prepares a replication target for use by applications, and stops the sink.
+//! Depends on the `replicate`, `verify` and `pipeline` modules.
 //!
-//! `steps` prepares and checks the target. `changes` notices that the source is still written.
-//! `marker` records in the target how far the cut-over is, so that the command can be run again.
-//! `finish` removes the pipeline.
+//! The `steps` module prepares and checks the target database. `changes` detects writes to the
+//! source database. `marker` stores the progress in the target, so that an interrupted cut-over can
+//! be resumed. `finish` removes the pipeline.
 
 mod changes;
 mod finish;
@@ -37,7 +37,7 @@ use crate::server::Plugins;
 
 const REFUSED: &str = "CUTOVER_REFUSED";
 
-/// What is safe after a cut-over that failed before it stopped the sink.
+/// The note that an error message includes if the cut-over failed before stopping the sink.
 const STILL_REPLICATING: &str =
     "the pipeline, which continues to replicate; the source is still the live database";
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// One run of the command.
+/// The state of one run of `highwater cutover`.
 struct Cutover<'a> {
     api: &'a Api,
     arguments: &'a CutoverArguments,
@@ -115,7 +115,8 @@ impl Cutover<'_> {
         self.report(pipeline).await
     }
 
-    /// Returns the pipeline that `--name` names, or the only one between the two URLs.
+    /// Selects the pipeline to cut over: the one named by `--name`, or else the only pipeline
+    /// between the source and target databases.
     fn choose<'p>(&self, pipelines: &'p [Pipeline]) -> Result<&'p Pipeline, CliError> {
         let is_wanted = |pipeline: &&Pipeline| match &self.arguments.name {
             Some(name) => pipeline.source.name == *name,
@@ -145,8 +146,11 @@ impl Cutover<'_> {
         ))
     }
 
-    /// Stops a sink that was resumed after a cut-over, and returns `error` without its advice to
-    /// request a snapshot, which would remove the rows that applications wrote to the target.
+    /// Stops a sink that was resumed after an earlier cut-over, and returns `error` with a
+    /// different remedy.
+    ///
+    /// The original remedy is a new snapshot, which would delete the rows that applications have
+    /// written to the target database.
     async fn protect_live_target(
         &self,
         pipeline: &Pipeline,
@@ -174,8 +178,10 @@ impl Cutover<'_> {
         Ok(())
     }
 
-    /// Waits for the target to catch up, and prepares and verifies it while the sink runs.
-    /// `was_live` says that an earlier cut-over has released the target to applications.
+    /// Waits for the target database to catch up, and then prepares and verifies it. The sink keeps
+    /// running.
+    ///
+    /// `was_live` is true if an earlier cut-over already allowed applications to use the target.
     async fn prepare(&mut self, pipeline: &Pipeline, was_live: bool) -> Result<Marker, CliError> {
         let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
         if let mode @ ("history" | "soft_delete") = sink.setting("write.mode").as_str() {
@@ -227,7 +233,10 @@ impl Cutover<'_> {
         Ok(marker)
     }
 
-    /// Stops the sink, and makes sure that it has missed nothing and applied nothing unverified.
+    /// Completes the cut-over: stops the sink, and creates the remaining schema objects in the
+    /// target database.
+    ///
+    /// Fails if the source database has changed since the target was verified.
     async fn switch(&mut self, pipeline: &Pipeline, mut marker: Marker) -> Result<(), CliError> {
         let (api, sink) = (self.api, &pipeline.sink.name);
         let request = async |verb| {
@@ -294,7 +303,7 @@ impl Cutover<'_> {
         Ok(output::result(self.format, &document, &text)?)
     }
 
-    /// Returns the command that cuts this pipeline over, without passwords.
+    /// Returns the `highwater cutover` command line for this pipeline, with passwords omitted.
     fn command(&self, pipeline: &Pipeline) -> String {
         let [source, target] = [&self.source, &self.target].map(|own| shell_word(&own.url(true)));
         let name = shell_word(&pipeline.source.name);
@@ -309,7 +318,7 @@ impl Cutover<'_> {
         self.target.connect(self.arguments.statement_timeout).await
     }
 
-    /// Prints the result of a step. With JSON output it goes to standard error.
+    /// Prints the result of one cut-over step. With `--output json`, prints it on standard error.
     fn say(&self, step: &str, result: &str) -> Result<(), CliError> {
         let line = format!("{step:<14} {}", printable(result.as_bytes()));
         match self.format {

@@ -1,4 +1,5 @@
-//! The steps between the barrier and the stop of the sink. Each can be repeated.
+//! The cut-over steps that run after the target database has caught up and before the sink is
+//! stopped. Each step is safe to repeat.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,10 +21,10 @@ use crate::error::{CliError, Exit};
 use crate::output;
 use crate::record_text::printable;
 
-/// The most tables that a warning names.
+/// Maximum number of table names listed in one warning.
 const NAMED_TABLES: usize = 10;
 
-/// The sessions of the steps.
+/// The connections to the source and target databases that the cut-over steps use.
 struct Sessions {
     source: Database,
     target: Database,
@@ -31,8 +32,8 @@ struct Sessions {
 }
 
 impl Cutover<'_> {
-    /// Prepares and verifies a target that has the trail's records before `offset`. Returns the
-    /// fingerprint of the source's large objects, if they are copied.
+    /// Prepares and verifies the target database, which must already have all trail records before
+    /// `offset`. Returns a hash of the source's large objects if they were copied.
     pub(super) async fn run_steps(
         &mut self,
         pipeline: &Pipeline,
@@ -82,8 +83,8 @@ impl Cutover<'_> {
         Ok(fingerprint)
     }
 
-    /// Creates the definitions that `highwater replicate` has left for this stage. Returns the
-    /// names of those that the target rejected.
+    /// Creates the schema objects that `highwater replicate` deferred until `stage`. Returns the
+    /// names of the objects that the target database rejected.
     pub(super) async fn finish_schema(
         &self,
         pipeline: &Pipeline,
@@ -173,7 +174,8 @@ impl Cutover<'_> {
         Ok(Some(copied.fingerprint))
     }
 
-    /// Searches for rows that violate a foreign key, which the sink may have suspended.
+    /// Searches the target database for rows that violate a foreign key. Such rows can exist
+    /// because the sink may write with foreign key checks disabled.
     async fn check_foreign_keys(
         &mut self,
         target: &mut Database,
@@ -272,7 +274,7 @@ impl Cutover<'_> {
     }
 }
 
-/// Returns the session's user as `GRANT` names it.
+/// Returns the connection's current user, in the syntax of a `GRANT` statement.
 async fn grantee(database: &mut Database) -> Result<String, CliError> {
     let engine = database.engine;
     let user = database.value("SELECT CURRENT_USER").await?;
@@ -282,7 +284,7 @@ async fn grantee(database: &mut Database) -> Result<String, CliError> {
     })
 }
 
-/// Joins the first few names with commas, and counts the others.
+/// Joins the first few table names with commas, followed by a count of the remaining tables.
 fn listed(tables: &[&TableName]) -> String {
     let mut names: Vec<_> = tables.iter().take(NAMED_TABLES).map(ToString::to_string).collect();
     let others = tables.len() - names.len();

@@ -101,8 +101,8 @@ fn missing(transaction: &Value) -> String {
     )
 }
 
-/// Formats the given members of each object in a list as a table, preceded by a blank line. Returns
-/// an empty string for an empty list.
+/// Formats a JSON array of objects as a text table, with one column for each field in `members`.
+/// The table starts with a blank line. An empty array gives an empty string.
 fn table(members: &[&str], list: &Value) -> String {
     let row = |item: &Value| members.iter().map(|member| plain(&item[member])).collect();
     let rows: Vec<Vec<String>> = items(list).iter().map(row).collect();

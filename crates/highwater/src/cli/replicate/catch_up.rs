@@ -1,5 +1,5 @@
-//! Waits until a source connector has written all changes committed so far (a barrier), and until a
-//! sink has applied them. Also used by `highwater verify`.
+//! Waits for a pipeline to catch up. The source connector must first write all changes committed so
+//! far, and the sink must then apply them. Also used by `highwater verify`.
 
 use std::time::{Duration, Instant};
 
@@ -39,21 +39,23 @@ pub(crate) async fn through_outage<T>(
     }
 }
 
-/// The state of a source that has reached a barrier, which means that it has written everything
-/// that was committed before the barrier was requested.
+/// The response to a barrier request. A source connector answers that request once it has written
+/// all changes that were committed before the request.
 pub(crate) struct Reached {
-    /// The source's trail, or `None` if it writes per-table topics.
+    /// The name of the source connector's trail topic, or `None` if the connector writes one topic
+    /// per table.
     pub(crate) trail: Option<String>,
     /// The trail's end offset.
     pub(crate) offset: u64,
-    /// The `table` and `reason` of each stale table.
+    /// The tables that the source connector reports as stale, as JSON objects with the fields
+    /// `table` and `reason`.
     pub(crate) stale_tables: Vec<Value>,
 }
 
-/// Waits until a source has written everything that was committed before this call.
+/// Waits until a source connector has written all changes that were committed before this call.
 ///
 /// # Errors
-/// [`UNSUPPORTED`] if the server or the source has no barriers.
+/// Fails with [`UNSUPPORTED`] if the server or the connector does not support barrier requests.
 pub(crate) async fn barrier(api: &Api, source: &str) -> Result<Reached, CliError> {
     let (path, mut body) = (own_path(source, "/barrier"), json!({}));
     loop {
@@ -88,7 +90,8 @@ fn outdated_server() -> CliError {
     .remedy("upgrade the server, or omit --connector")
 }
 
-/// Waits until a sink's target has confirmed every record of its trail before the offset `end`.
+/// Waits until the sink's target database has confirmed all records before offset `end` of the
+/// trail topic.
 pub(crate) async fn confirmed(api: &Api, sink: &str, end: u64) -> Result<(), CliError> {
     while !through_outage(async || has_confirmed(api, sink, end).await).await? {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -113,7 +116,7 @@ async fn has_confirmed(api: &Api, sink: &str, end: u64) -> Result<bool, CliError
 /// The end offset of the trail topic that a sink reads, and whether the sink has reached it.
 pub(super) struct TrailEnd {
     pub(super) offset: u64,
-    /// Whether the sink has committed every record before the end.
+    /// Whether the sink has committed all records up to the end of the trail topic.
     is_drained: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Rejects a target that would damage the source, lose its own rows, or fail to accept changes.
+//! Checks the target database before replication starts. A target is rejected if replicating to it
+//! would damage the source, overwrite existing rows, or fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +17,12 @@ pub(super) const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 /// The table in which the sink stores its position.
 pub(super) const OFFSETS: &str = "highwater_offsets";
 
-/// The settings of the planned replication pipeline that the checks of the target database need.
+/// The planned pipeline's settings, as input to the checks of the target database.
 pub(super) struct Setup<'a> {
     /// The source connector's configuration.
     pub(super) config: &'a Value,
-    /// The source connector's previous configuration, which identifies the target tables that the
-    /// sink has already written. `None` if the sink has written none of them.
+    /// The source connector's configuration from an earlier run. It shows which target tables the
+    /// sink has already written. `None` if the sink has written no table.
     pub(super) earlier: Option<&'a Value>,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
@@ -33,10 +34,10 @@ pub(super) struct Setup<'a> {
     pub(super) new_sink: Option<&'a Value>,
 }
 
-/// The result of the checks of a usable target.
+/// The information collected by a successful check of the target database.
 #[derive(Default)]
 pub(super) struct Checked {
-    /// The source's selected tables.
+    /// The source tables that are selected for replication.
     pub(super) tables: Vec<Listed>,
     /// The settings that a new sink needs for this target.
     pub(super) sink_settings: Vec<(&'static str, &'static str)>,
@@ -154,7 +155,8 @@ pub(super) async fn target(
     Ok(Checked { tables, ..conclude(target, setup, &features, found).await? })
 }
 
-/// Chooses the settings of a new sink. Fails if that or `found` gives any obstacle.
+/// Finishes the check of the target database, and returns the settings that a new sink needs. Fails
+/// if `found` contains a problem, or if choosing the settings reveals one.
 pub(super) async fn conclude(
     target: &mut Database,
     setup: &Setup<'_>,
@@ -169,8 +171,10 @@ pub(super) async fn conclude(
     obstacles::report(&found).map(|()| Checked { tables: Vec::new(), sink_settings })
 }
 
-/// Returns an obstacle if any of `tables` has rows. Unless `can_read`, a table that the user may
-/// not read is passed over, because the missing privilege is already reported.
+/// Checks that the target `tables` are empty, and returns an `Obstacle` that names those with rows.
+///
+/// If `can_read` is false, tables that the user may not read are skipped, because the missing
+/// privilege is reported separately.
 pub(super) async fn filled_tables(
     target: &mut Database,
     tables: Vec<&TableName>,
@@ -217,8 +221,8 @@ async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
     standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
 }
 
-/// Returns an obstacle if the user cannot write the tables that exist, or create the others. Fails
-/// if the target is read-only.
+/// Returns an `Obstacle` if the target database's user lacks the privileges to write the existing
+/// tables or to create the missing ones. Fails if the target is read-only.
 pub(super) async fn missing_privileges(
     target: &mut Database,
     tables: impl Iterator<Item = (&TableName, bool)>,

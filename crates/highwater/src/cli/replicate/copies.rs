@@ -26,24 +26,28 @@ use crate::record_text::printable;
 /// The table in which the sink lists the tables that it has written.
 const TABLES: &str = "highwater_tables";
 
-/// The `defect` value of a target table that was dropped and has had no complete snapshot since.
+/// The `defect` value with which the sink marks a target table that was dropped, until a complete
+/// snapshot refills the table.
 const DROPPED: &str = "dropped";
 
-/// The `defect` value of a target table with a column whose values only a snapshot can supply.
+/// The `defect` value with which the sink marks a target table that has a column without values.
+/// Only a snapshot can fill that column.
 const UNFILLED: &str = "unfilled";
 
 /// Time allowed for a running sink to notice that its checkpoint is missing from the target
 /// database.
 const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Time allowed for a running sink to insert the rows that wait for a unique value.
+/// Time allowed for a running sink to insert rows that it has deferred because they conflict with a
+/// unique index.
 const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TargetState {
     Complete,
-    /// The target was restored, and the sink has yet to apply records again.
+    /// The target database was restored to an earlier state, and the sink has not yet reapplied the
+    /// missing records.
     Behind,
     /// The target database still lacks a requested snapshot or a recent schema change. The caller
     /// must wait for the pipeline to catch up again, and then repeat the check.
@@ -53,7 +57,7 @@ pub(super) enum TargetState {
 /// A source table that the target should have.
 struct Expected {
     table: String,
-    /// Whether the target table is gone, or was replaced or emptied by somebody else.
+    /// Whether the target table was dropped, replaced or emptied by something other than the sink.
     is_missing: bool,
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
@@ -73,8 +77,8 @@ pub(crate) struct Copies<'a> {
     target: &'a mut Endpoint,
     source_config: &'a Value,
     sink_config: &'a Value,
-    /// The target tables that were incomplete when a check first found any. Only these tables count
-    /// as incomplete in later checks.
+    /// The target tables that were incomplete in the first check that found incomplete tables.
+    /// Later checks report only tables from this set.
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
     lost_since: Option<Instant>,
@@ -100,8 +104,8 @@ impl<'a> Copies<'a> {
 
     /// Checks that the target database has reached the sink's `offset` and has all expected tables.
     ///
-    /// If tables or the sink's checkpoint are missing, requests a snapshot. It does so at most
-    /// once.
+    /// If tables or the sink's checkpoint are missing, requests a snapshot. Repeated checks request
+    /// at most one snapshot.
     pub(super) async fn check(
         &mut self,
         api: &Api,
@@ -199,11 +203,11 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Keeps in `incomplete` only the tables that an earlier check also found incomplete. Returns
-    /// false if this is the first such check, which must be repeated.
+    /// Removes from `incomplete` the tables that were complete in an earlier check. Returns false
+    /// if there is no earlier result yet, in which case the caller must check again.
     ///
-    /// A table can look incomplete once merely because it was created or renamed in the source
-    /// after the pipeline caught up.
+    /// One check is not enough: a table also looks incomplete if it was created or renamed in the
+    /// source just after the pipeline caught up.
     fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
         match &self.suspects {
             Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),
@@ -316,14 +320,16 @@ impl<'a> Copies<'a> {
     }
 }
 
-/// Returns the names of the tables that a source connector has described.
+/// Returns the names of the tables for which a source connector has published a schema.
 pub(super) async fn described_tables(api: &Api, connector: &str) -> Result<Vec<String>, CliError> {
     let described = api.get(&own_path(connector, "/tables")).await?;
     Ok(items(&described["tables"]).iter().map(|entry| plain(&entry["table"])).collect())
 }
 
-/// Lists the described tables of a source that this command cannot query. A table counts as missing
-/// only if the sink has written its copy.
+/// Lists the tables that the target database should have, without querying the source database.
+/// Uses the table schemas that the source connector has published.
+///
+/// A table is marked as missing only if the sink wrote it earlier and it no longer exists.
 async fn written_tables(
     api: &Api,
     Connectors { source, sink }: Connectors<'_>,
@@ -351,7 +357,8 @@ async fn written_tables(
     Ok(described_tables(api, source).await?.into_iter().map(expected).collect())
 }
 
-/// Returns true if `stored`, a name in the sink's list of target tables, can mean `table`.
+/// Returns true if `stored` is the name of `table`, with or without its schema, ignoring case.
+/// `stored` comes from the sink's list of target tables.
 fn is_named(table: &TableName, stored: &str) -> bool {
     stored.eq_ignore_ascii_case(&qualified_name(&table.schema, &table.table))
         || stored.eq_ignore_ascii_case(&name_part(&table.table))
@@ -368,7 +375,8 @@ pub(super) async fn remove_written(
     Ok(())
 }
 
-/// Returns the source connector's warnings that announce a snapshot which has already ended.
+/// Returns the source connector's outdated warnings: those that say that a table is being read in a
+/// snapshot, although that snapshot has ended.
 pub(super) async fn finished_snapshot_warnings(api: &Api, source: &str) -> HashSet<String> {
     let status = Watch::new(api, source).status().await.unwrap_or_default();
     let report = api.get(&own_path(source, "/snapshots")).await.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Chooses the settings with which a pipeline's target follows the migrations of its source.
+//! Chooses the connector settings that apply the source database's schema changes to the target
+//! database.
 
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
@@ -11,7 +12,8 @@ use crate::output::{items, plain};
 /// The sink setting that controls how schema changes are applied to the target's tables.
 pub(super) const KEY: &str = "schema.evolution";
 
-/// The value of [`KEY`] with which the sink applies schema changes by the ids of tables and columns.
+/// The `schema.evolution` value that makes the sink apply schema changes. In this mode the sink
+/// identifies tables and columns by ID instead of by name.
 pub(super) const FOLLOW: &str = "follow";
 
 fn is_set(config: &Value, key: &str, value: &str) -> bool {
@@ -29,7 +31,7 @@ pub(super) struct Pipeline<'a> {
     pub(super) sink: &'a Value,
     pub(super) is_source_new: bool,
     pub(super) is_sink_new: bool,
-    /// Whether the arguments set [`FOLLOW_IDS_KEY`].
+    /// Whether the user set the source connector's [`FOLLOW_IDS_KEY`] setting on the command line.
     pub(super) is_source_setting_given: bool,
 }
 
@@ -46,7 +48,7 @@ struct Support {
 pub(super) struct Evolution {
     /// Whether to set `schema.evolution=follow` on the sink.
     pub(super) sets_sink: bool,
-    /// The source's new value of [`FOLLOW_IDS_KEY`].
+    /// The value to set for the source connector's [`FOLLOW_IDS_KEY`] setting, if any.
     pub(super) consumers_follow_ids: Option<bool>,
 }
 

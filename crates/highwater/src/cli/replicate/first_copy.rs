@@ -1,4 +1,5 @@
-//! Follows the tables of a snapshot, and estimates the time until the target has them.
+//! Tracks the progress of a snapshot table by table, and estimates the time until the target
+//! database has all rows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,14 +16,16 @@ use crate::output::{items, plain};
 use crate::record_text::printable;
 use crate::units::grouped;
 
-/// The pause between two requests for the list of a snapshot's tables, which reads a topic.
+/// Minimum interval between requests for the snapshot progress report. Each request makes the
+/// server read a topic.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The period over which the sink's rate is averaged, and the shortest one that gives an estimate.
+/// The period over which the sink's write rate is averaged.
 const RATE_WINDOW: Duration = Duration::from_mins(1);
 const MIN_RATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// The sink's count of written rows at recent times.
+/// Recent samples of the sink's total number of written rows, from which its write rate is
+/// computed.
 #[derive(Default)]
 struct Rate(VecDeque<(Instant, u64)>);
 
@@ -39,7 +42,8 @@ impl Rate {
         self.0.push_back((now, written));
     }
 
-    /// Returns the seconds that the sink needs for `rows`, or `None` if its rate is unknown.
+    /// Estimates how many seconds the sink needs to write `rows` rows. Returns `None` if its write
+    /// rate is not known yet.
     fn seconds_for(&self, rows: u64) -> Option<u64> {
         let ((began, first), (now, last)) = (self.0.front()?, self.0.back()?);
         let period = Some(*now - *began).filter(|period| *period >= MIN_RATE_WINDOW)?;
@@ -51,28 +55,30 @@ impl Rate {
 
 /// The progress of a pipeline's snapshots.
 pub(super) struct FirstCopy {
-    /// The source database, until its statistics have been read.
+    /// The address of the source database, from which table sizes are read. `None` once they have
+    /// been read.
     source: Option<Address>,
     /// The approximate number of rows of each source table.
     sizes: BTreeMap<String, u64>,
-    /// The tables that are being read or are waiting.
+    /// The tables whose snapshot is running or queued.
     pending: Vec<String>,
     finished: usize,
     reported: Option<Instant>,
-    /// Whether a snapshot has begun, and the target has not caught up with it.
+    /// Whether a snapshot has started and the target database does not have all its rows yet.
     is_active: bool,
     rate: Rate,
 }
 
 impl FirstCopy {
-    /// Without `source`, the size of a waiting table is unknown.
+    /// Creates a snapshot progress tracker. `source` is the database from which table sizes are
+    /// read. Without it, the sizes of queued tables are unknown.
     pub(super) fn new(source: Option<Address>) -> Self {
         let (sizes, pending, rate) = Default::default();
         Self { source, sizes, pending, finished: 0, reported: None, is_active: false, rate }
     }
 
-    /// Adds the estimates to the pipeline's `state`. Returns a line for each table that the source
-    /// connector has finished since the last call.
+    /// Adds estimates of the snapshot's size and remaining time to the progress report `state`.
+    /// Returns one output line for each table whose snapshot has finished since the last call.
     pub(super) async fn update(
         &mut self,
         api: &Api,
@@ -109,12 +115,14 @@ impl FirstCopy {
         lines
     }
 
-    /// Returns a line for each table that was still pending when the target caught up.
+    /// Marks all remaining tables as finished, and returns one output line for each. Call it when
+    /// the target database has caught up.
     pub(super) fn conclude(&mut self) -> Vec<String> {
         self.observe(&[])
     }
 
-    /// Reads the source's statistics once. The progress does without them if that fails.
+    /// Reads the approximate table sizes from the source database's statistics, on the first call
+    /// only. If that fails, progress is shown without sizes.
     async fn read_sizes(&mut self) {
         let Some(address) = self.source.take() else { return };
         let Ok(mut source) = Database::connect(&address, "source", STATEMENT_TIMEOUT).await else {
@@ -125,7 +133,8 @@ impl FirstCopy {
             sizes.map(|(name, rows)| (qualified_name(&name.schema, &name.table), rows)).collect();
     }
 
-    /// Takes in the entries of a snapshot report, and describes the tables that are no longer pending.
+    /// Updates the list of pending tables from the `entries` of a snapshot progress report. Returns
+    /// one output line for each table that is no longer pending.
     fn observe(&mut self, entries: &[Value]) -> Vec<String> {
         let in_state =
             |state: &'static str| entries.iter().filter(move |entry| entry["state"] == state);

@@ -1,4 +1,5 @@
-//! Decides when the target of `--until-caught-up` has caught up (rule U7).
+//! Decides when the target database has caught up, for `highwater replicate --until-caught-up`
+//! (rule U7).
 
 use serde_json::Value;
 
@@ -13,10 +14,11 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain, shell_word};
 use crate::record_text::printable;
 
-/// The wait of `--until-caught-up` for the target database. It waits for fixed log positions, so it
-/// ends even if the source database never stops changing.
+/// Waits for the target database to catch up, for `--until-caught-up`. The wait is for fixed log
+/// positions, so it ends even if the source database keeps changing.
 pub(crate) struct Goal<'a> {
-    /// The source database, or `None` if only its connector can log in to it.
+    /// The source database. `None` for SQL Server and Oracle, to which this command cannot connect
+    /// directly.
     source: Option<&'a mut Endpoint>,
     copies: Copies<'a>,
     has_barriers: bool,
@@ -27,8 +29,8 @@ impl<'a> Goal<'a> {
         Self { source, copies, has_barriers: true }
     }
 
-    /// Waits until the target has everything that was committed before this call. Returns the
-    /// offset of the trail that the target has reached.
+    /// Waits until the target database has all changes that were committed in the source before
+    /// this call. Returns the trail topic offset that the target has reached.
     pub(crate) async fn reach(
         &mut self,
         api: &Api,
@@ -50,7 +52,8 @@ impl<'a> Goal<'a> {
         }
     }
 
-    /// Waits for the source connector, and returns the offset that the sink must reach.
+    /// Waits until the source connector has written all changes committed so far. Returns the trail
+    /// topic's end offset, which the sink must then reach.
     async fn trail_end(&mut self, api: &Api, names: Connectors<'_>) -> Result<u64, CliError> {
         while self.has_barriers {
             match catch_up::barrier(api, names.source).await {
@@ -98,7 +101,8 @@ impl<'a> Goal<'a> {
     }
 }
 
-/// Fails if a table is stale, or its last snapshot has failed.
+/// Fails if the source connector reports a table as stale, or reports that a table's last snapshot
+/// failed.
 async fn no_stale_table(api: &Api, source: &str) -> Result<(), CliError> {
     let status = api.get(&path(source, "/status")).await?;
     if let Some(table) = items(&status["tasks"][0]["highwater"]["stale_tables"]).first() {

@@ -1,13 +1,13 @@
 //! `highwater replicate`: creates a source connector, and a SQL sink that reads the source's trail
-//! topic. Uses `capture` and `endpoint`.
+//! topic. Depends on the `capture` and `endpoint` modules.
 //!
-//! `checks` rejects an unsafe or unusable target database, with the help of `obstacles`.
-//! `unlisted` does that for a SQL Server or Oracle source, to which this command cannot log in.
-//! `evolution` chooses how schema changes are applied. `schema` creates the target's types and
-//! indexes, if needed with `pg_dump`.
-//! `progress` reports on the running pipeline. `goal` waits until the target has
-//! caught up: `catch_up` or `log_position` waits for the connectors, and `copies` then checks the
-//! target tables.
+//! Before the start, `checks` and `obstacles` reject an unsafe or unusable target database.
+//! `unlisted` checks the target if the source is SQL Server or Oracle. `evolution` chooses how
+//! schema changes are applied. `schema` and `pg_dump` create the target's types and indexes.
+//!
+//! After the start, `progress` prints the pipeline's progress, and `goal` waits until the target
+//! has caught up. `goal` uses `catch_up` or `log_position` to wait for the connectors, and then
+//! `copies` to check the target tables.
 
 pub(super) mod catch_up;
 pub(super) mod checks;
@@ -116,15 +116,18 @@ struct Pipeline<'a> {
     plan: Plan,
     /// The name of the sink connector.
     sink: String,
-    /// The source database, or `None` if only its connector can log in to it.
+    /// The source database. `None` for SQL Server and Oracle, to which this command cannot connect
+    /// directly.
     source: Option<Endpoint>,
     target: Endpoint,
     /// The result of checking the databases. It is empty until they have been checked.
     checked: checks::Checked,
     evolution: Evolution,
-    /// Whether `evolution` is final. The sink's schema settings depend on it.
+    /// Whether the schema evolution settings in `evolution` have been chosen. The sink's schema
+    /// settings depend on that choice.
     is_evolution_chosen: bool,
-    /// Whether the target's user may suspend foreign keys, once the databases have been checked.
+    /// Whether the target database's user may disable foreign key checks. Set when the databases
+    /// are checked.
     may_bypass_links: bool,
 }
 
@@ -139,7 +142,8 @@ pub(super) fn path(connector: &str, rest: &str) -> String {
     format!("/connectors/{}{rest}", segment(connector))
 }
 
-/// Returns the path of one of Highwater's own routes for a connector.
+/// Returns the URL path of a Highwater-specific connector endpoint:
+/// `/highwater/v1/connectors/NAME`, followed by `rest`.
 pub(super) fn own_path(connector: &str, rest: &str) -> String {
     format!("/highwater/v1{}", path(connector, rest))
 }
@@ -154,7 +158,8 @@ async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
     Ok(!items(&api.get(&path(name, "/offsets")).await?["offsets"]).is_empty())
 }
 
-/// Returns a sink's `table.name.format`, with the trail's name in place of its placeholders.
+/// Returns a sink's `table.name.format`, with `${topic}` and `${source.name}` replaced by the name
+/// of the trail topic. Returns `None` if no format is set.
 pub(super) fn table_format(sink: &Value) -> Option<String> {
     let format =
         TABLE_FORMATS.iter().find_map(|key| sink[key].as_str().filter(|it| !it.is_empty()))?;
@@ -162,7 +167,8 @@ pub(super) fn table_format(sink: &Value) -> Option<String> {
     Some(format.replace("${topic}", &trail.replace('.', "_")).replace("${source.name}", trail))
 }
 
-/// Returns true if a sink's trail exists, and has had a record.
+/// Returns true if the trail topic that a sink reads exists, and at least one record has ever been
+/// written to it.
 async fn has_records(api: &Api, sink: &str) -> Result<bool, CliError> {
     match catch_up::trail_end(api, sink).await {
         Err(error) if error.code == "REQUEST_INVALID" => Ok(false),
@@ -175,7 +181,8 @@ async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), Cli
     api.call(Method::POST, "/connectors", Some(&request)).await.map(drop)
 }
 
-/// Returns true if a source connector copies the rows that exist at its first start.
+/// Returns true if a source connector is configured to take an initial snapshot of the existing
+/// rows.
 fn has_snapshot_rows(source: &Value) -> bool {
     !matches!(source["snapshot.mode"].as_str(), Some("no_data" | "never" | "schema_only"))
         && !matches!(source["cdc.snapshot.mode"].as_str(), Some("none" | "on_signal"))
@@ -280,7 +287,8 @@ impl Pipeline<'_> {
         progress::show(api, format, names, self.arguments.detach, reaching, first_copy).await
     }
 
-    /// Returns the schema work for the configurations of the source connector and the sink, if any.
+    /// Returns the `Schema` that copies types, indexes and other definitions to the target
+    /// database, or `None` if none are copied. `configs` are the source and sink configurations.
     fn schema(&self, configs: [&Value; 2]) -> Option<Schema> {
         Schema::of([self.source.as_ref()?, &self.target], configs)
     }
@@ -323,7 +331,8 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// Logs in to the source database. Returns `None` if only its connector can.
+    /// Connects to the source database. Returns `None` for SQL Server and Oracle, to which this
+    /// command cannot connect directly.
     async fn connect_source(&mut self) -> Result<Option<Database>, CliError> {
         let Some(source) = &mut self.source else { return Ok(None) };
         let database = source.connect(STATEMENT_TIMEOUT).await?;
@@ -335,8 +344,10 @@ impl Pipeline<'_> {
         Ok(Some(database))
     }
 
-    /// Checks the source and target databases. Skips the checks and returns false if the pipeline
-    /// already exists as requested and its sink is not failed or stopped.
+    /// Checks the source and target databases.
+    ///
+    /// Returns false without checking if the pipeline already exists with the requested settings,
+    /// unless its sink is failed or stopped.
     async fn check(
         &mut self,
         api: &Api,
@@ -528,8 +539,8 @@ impl Pipeline<'_> {
         capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
     }
 
-    /// Requests a new snapshot from an existing source connector to fill a new sink's target.
-    /// Retention may have deleted the initial snapshot's records.
+    /// Requests a new snapshot from an existing source connector, to fill the target database of a
+    /// new sink. This is needed because retention may have deleted the initial snapshot's records.
     async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
         let name = &self.plan.name;
         output::note(&format!(
@@ -557,7 +568,8 @@ impl Pipeline<'_> {
         steps.map(|step| format!("highwater {step}{at}")).join(" && ")
     }
 
-    /// Returns the command that compares the two databases, or `None` if it cannot read the source.
+    /// Returns the `highwater verify` command line for this pipeline. Returns `None` if `verify`
+    /// does not support the source database.
     fn verify_command(&self, [config, sink]: [&Value; 2]) -> Option<String> {
         let endpoints = [self.source.as_ref()?, &self.target];
         let [source, target] = endpoints.map(|it| shell_word(&it.url(true)));

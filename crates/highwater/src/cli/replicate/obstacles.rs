@@ -1,5 +1,5 @@
-//! Finds the features of existing target tables that would stop the copy or change its values, and
-//! chooses the settings with which a new sink gets past the others.
+//! Finds features of existing target tables, such as triggers and foreign keys, that would block
+//! replication or alter the copied values. Chooses sink settings that bypass them where possible.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,23 @@ use crate::record_text::printable;
 
 const CHECKS_KEY: &str = "foreign.key.checks";
 
-/// The settings that every new sink gets. Their defaults keep the behaviour of older sinks.
+/// Settings that `highwater replicate` gives every new sink. They are not the sink's defaults, so
+/// that existing sinks keep their behaviour.
 pub(super) const NEW_SINK: [(&str, &str); 2] =
     [("convert.char.padding", "trim"), ("unique.checks.deferred", "true")];
 
-/// The most names that one sentence lists. The printed SQL covers all of them.
+/// Maximum number of object names listed in one message. The suggested SQL still covers all
+/// objects.
 const LISTED: usize = 20;
 
-/// A reason why the target cannot be used.
+/// A problem that prevents replication to the target database, with its remedy.
 pub(super) struct Obstacle {
     pub(super) exit: Exit,
     pub(super) what: String,
-    /// The remedy in words. It is empty if `sql` says everything.
+    /// Instructions that tell the user how to fix the problem. Empty if the statements in `sql` are
+    /// enough.
     pub(super) advice: String,
-    /// The statements that remove the obstacle.
+    /// The SQL statements that fix the problem in the target database.
     pub(super) sql: Vec<String>,
 }
 
@@ -51,16 +54,19 @@ pub(super) fn report(obstacles: &[Obstacle]) -> Result<(), CliError> {
     Err(CliError::unchanged(first.exit, REJECTED, what).remedy(steps.join("; ")))
 }
 
-/// Joins names for a sentence.
+/// Joins names with commas for a message. A long list is shortened and ends with "and N more".
 pub(super) fn listed(names: &[String]) -> String {
     let more = names.len().saturating_sub(LISTED);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     names[..names.len().min(LISTED)].join(", ") + &more
 }
 
-/// Lists the features of the relations in the JSON array `{tables}` and of their partitions. A row
-/// has a kind, a description, and the statement that removes the feature. Foreign keys and
-/// deferrable indexes are implemented by internal triggers.
+/// PostgreSQL query for the table features that affect replication, such as triggers, rules and
+/// foreign keys.
+///
+/// It covers the tables in the JSON array `{tables}` and their partitions. Each result row has the
+/// feature's kind, its description, and the SQL that fixes it. Foreign keys and deferrable indexes
+/// are found through their internal triggers.
 const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elements({tables}) t
         JOIN pg_catalog.pg_namespace n ON nspname::text = t ->> 0
         JOIN pg_catalog.pg_class c ON relnamespace = n.oid AND relname::text = t ->> 1),
@@ -82,23 +88,26 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
         format('ALTER TABLE %s ENABLE RULE %I', name, rulename)
         FROM tables JOIN pg_catalog.pg_rewrite ON ev_class = id AND ev_type <> '1' AND ev_enabled <> 'D'";
 
-/// A feature of an existing target table.
+/// A feature of a target table that affects replication, such as a trigger or a foreign key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Feature {
-    /// One of the kinds that [`POSTGRES`] returns.
+    /// The kind of feature: `storage`, `view`, `policy`, `firing`, `link` or `deferrable`, as the
+    /// [`POSTGRES`] query returns it.
     kind: String,
     description: String,
     removal: String,
 }
 
-/// The features of the target's existing tables.
+/// The triggers, foreign keys and other features of the existing target tables that affect
+/// replication.
 pub(super) struct Features {
     engine: Engine,
     all: BTreeSet<Feature>,
 }
 
 impl Features {
-    /// Reads the features of those of `tables` that exist.
+    /// Reads the triggers, foreign keys and other features of `tables` from the target database.
+    /// Tables that do not exist are skipped.
     pub(super) async fn read(
         target: &mut Database,
         tables: &BTreeSet<&TableName>,
@@ -138,7 +147,8 @@ impl Features {
         Some(Obstacle { exit: Exit::Refused, what, advice: advice.to_owned(), sql })
     }
 
-    /// Returns the obstacles that would stop any sink.
+    /// Returns the problems that no sink setting can bypass: unsuitable table storage, views in
+    /// place of tables, and row-level security.
     pub(super) fn unwritable(&self) -> impl Iterator<Item = Obstacle> {
         let obstacles = [
             self.obstacle("storage", "these tables cannot commit with the sink's checkpoint", ""),
@@ -152,8 +162,10 @@ impl Features {
         obstacles.into_iter().flatten()
     }
 
-    /// Decides how a new sink treats foreign keys and triggers, and adds what prevents that to
-    /// `obstacles`. Returns the setting that the sink needs, unless `sink` has one.
+    /// Decides whether a new sink must disable foreign key checks and triggers in the target
+    /// database. Returns the setting to add, unless the `sink` configuration already has it.
+    ///
+    /// Adds an entry to `obstacles` if they must be disabled but cannot be.
     pub(super) async fn suspension(
         &self,
         target: &mut Database,
@@ -209,8 +221,10 @@ impl Features {
     }
 }
 
-/// Returns true if a PostgreSQL session has the replica role, or may set it. Hosted services grant
-/// that in ways that the catalog does not show, so the role is set for one statement.
+/// Returns true if the PostgreSQL user can run with `session_replication_role = replica`.
+///
+/// The check tries to set the parameter, because hosted services grant this permission in ways that
+/// the catalog does not show.
 async fn may_set_role(target: &mut Database) -> Result<bool, CliError> {
     let sql = "SELECT set_config('session_replication_role', 'replica', true)
         WHERE current_setting('session_replication_role') <> 'replica'";
@@ -220,8 +234,11 @@ async fn may_set_role(target: &mut Database) -> Result<bool, CliError> {
     }
 }
 
-/// Returns rows like those of [`POSTGRES`]. Each database is queried by name, because MariaDB opens
-/// every table that a query of its catalog could concern.
+/// Lists the features of MySQL tables that affect replication, in the row format of the
+/// [`POSTGRES`] query.
+///
+/// Each database is queried by name, because MariaDB opens every table that a catalog query could
+/// match.
 async fn mysql_features(
     target: &mut Database,
     tables: &BTreeSet<&TableName>,

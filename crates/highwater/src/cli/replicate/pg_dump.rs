@@ -23,14 +23,16 @@ const FLAGS: [&str; 10] = [
     "--lock-wait-timeout=60000",
 ];
 
-/// The login with which `pg_dump` reads one database.
+/// The connection settings for running `pg_dump` on one database.
 pub(super) struct PgDump {
     /// libpq's environment variables. An empty value removes the variable.
     environment: Vec<(&'static str, String)>,
 }
 
-/// Lists the programs to try: the one on the `PATH`, then those of Debian's and Red Hat's packages,
-/// newest first. A release cannot read a newer server.
+/// Lists the `pg_dump` executables to try. The one on the `PATH` comes first, followed by those of
+/// Debian and Red Hat packages, newest first.
+///
+/// Several are tried because `pg_dump` cannot dump a server that is newer than itself.
 fn programs() -> Vec<PathBuf> {
     let folders = ["/usr/lib/postgresql", "/usr"]
         .into_iter()

@@ -19,8 +19,9 @@ use crate::units::{self, grouped};
 /// Without a terminal, progress is printed at most this often, and only if it has changed.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Prints the pipeline's progress. With `is_once`, prints it once. Otherwise continues until
-/// `reaching` ends or a connector fails.
+/// Prints the pipeline's progress until the future `reaching` completes or a connector fails.
+///
+/// If `is_once` is true, returns immediately, and prints the progress only with JSON output.
 pub(super) async fn show(
     api: &Api,
     format: Output,

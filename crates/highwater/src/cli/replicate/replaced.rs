@@ -1,12 +1,13 @@
-//! Finds target tables that exist under the right name, but are not the copies that the sink filled.
+//! Detects target tables that have the expected name but are not the tables that the sink wrote,
+//! for example because they were dropped and recreated.
 
 use highwater_verify::{Database, Engine, TableName};
 use serde_json::Value;
 
 use crate::error::CliError;
 
-/// Returns true for a placeholder name, `NAME__old_HASH`. The sink gives it to a copy whose name
-/// another table takes.
+/// Returns true if a table name has the form `NAME__old_HASH`. The sink renames a target table to
+/// this form when another table needs its name.
 pub(super) fn is_set_aside(target_table: &str) -> bool {
     let hash = target_table.trim_end_matches('"').rsplit_once("__old_").map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 8 && hash.bytes().all(|digit| digit.is_ascii_hexdigit()))
@@ -42,7 +43,8 @@ pub(super) async fn is_replaced(
     Ok(!target.rows(&sql).await?.is_empty())
 }
 
-/// Returns whether a table has a row of its own, or `None` if the table cannot be read.
+/// Returns whether a table has any rows, or `None` if the table cannot be read. If `only` is true,
+/// rows of PostgreSQL child tables and partitions do not count.
 pub(super) async fn has_rows(
     database: &mut Database,
     table: &TableName,

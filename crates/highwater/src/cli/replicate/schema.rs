@@ -1,5 +1,5 @@
-//! Creates the target's types, indexes and other definitions with the SQL sink's `schema` module,
-//! and prints what is left out.
+//! Creates types, indexes and other schema objects in the target database, using the SQL sink's
+//! `schema` module. Prints the objects that are not copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,10 +25,12 @@ const LEVEL: &str = "schema.copy";
 const SOURCE_URL: &str = "schema.source.url";
 const SOURCE_PASSWORD: &str = "schema.source.password";
 
-/// The most characters of one definition in the list of what is left out.
+/// Maximum printed length, in characters, of the SQL definition of a schema object that is not
+/// copied.
 const DEFINITION_WIDTH: usize = 2_000;
 
-/// Returns the setting because of which the target's tables may not resemble the source's.
+/// Returns the name of a connector setting that prevents copying the source schema, such as
+/// `transforms`. With such a setting, target tables may differ in structure from source tables.
 fn conflict(source: &Value, sink: &Value) -> Option<&'static str> {
     let differs = |key: &str, usual: &str| {
         sink[key].as_str().is_some_and(|own| !own.trim().eq_ignore_ascii_case(usual))
@@ -48,12 +50,13 @@ fn conflict(source: &Value, sink: &Value) -> Option<&'static str> {
     key.or_else(|| (has_transforms(source) || has_transforms(sink)).then_some("transforms"))
 }
 
-/// The request for the sink's schema settings.
+/// The inputs from which the sink's schema-copying settings are chosen.
 pub(super) struct Request<'a> {
     /// The value of `--schema`.
     pub(super) level: Option<SchemaLevel>,
     pub(super) is_sink_new: bool,
-    /// The result of [`may_bypass_links`], or false if the target has not been checked.
+    /// Whether the target database's user may disable foreign key checks. False if the target has
+    /// not been checked.
     pub(super) may_bypass_links: bool,
     pub(super) source: &'a Endpoint,
     /// The source connector's configuration.
@@ -63,8 +66,8 @@ pub(super) struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// Adds the schema settings to a sink's configuration. An existing sink gets them only by
-    /// `--schema`. A setting from `--sink-set` is kept.
+    /// Adds the schema-copying settings to a sink's configuration. An existing sink gets them only
+    /// if `--schema` is given. Settings from `--sink-set` are not overwritten.
     pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CliError> {
         let level = match (self.level, conflict(self.config, sink)) {
             (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => return Ok(()),
@@ -105,7 +108,8 @@ impl Request<'_> {
     }
 }
 
-/// Returns true if the target's user may suspend foreign keys, and in PostgreSQL also triggers.
+/// Returns true if the target database's user may disable foreign key checks. In PostgreSQL, the
+/// same permission also disables triggers.
 pub(super) async fn may_bypass_links(target: &mut Database) -> bool {
     // Before PostgreSQL 15, the second query fails.
     let queries = [
@@ -122,12 +126,14 @@ pub(super) async fn may_bypass_links(target: &mut Database) -> bool {
     false
 }
 
-/// Returns true if a sink's target gets more of the source's schema than columns and keys.
+/// Returns true if the sink is configured to copy more of the source schema than columns and
+/// primary keys, such as indexes.
 pub(super) fn is_copied(sink: &Value) -> bool {
     sink[LEVEL].as_str().is_some_and(|level| !level.trim().eq_ignore_ascii_case("none"))
 }
 
-/// Tells the user if a new pipeline's settings prevent the creation of the schema.
+/// Prints a note if a setting of a new pipeline prevents copying the source schema to the target
+/// database.
 pub(super) fn note_conflict(source: &Value, sink: &Value) {
     if let Some(key) = conflict(source, sink).filter(|_| !is_copied(sink)) {
         output::note(&format!(
@@ -136,20 +142,23 @@ pub(super) fn note_conflict(source: &Value, sink: &Value) {
     }
 }
 
-/// The schema work of one pipeline, with the logins of this command.
+/// Copies the source database's schema objects to the target database of one pipeline. Connects
+/// with the credentials from the command line.
 pub(crate) struct Schema {
     source: Address,
     source_config: Value,
     sink_config: BTreeMap<String, String>,
     has_column_rules: bool,
-    /// Present if the target gets all its objects from `pg_dump`.
+    /// The `pg_dump` runner. Set only if all schema objects for the target database come from
+    /// `pg_dump`.
     pg_dump: Option<PgDump>,
     /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
     grant: Option<String>,
 }
 
 impl Schema {
-    /// Returns `None` if the sink's tables get only their columns and keys.
+    /// Creates the schema copier for a pipeline. Returns `None` if the sink is configured to create
+    /// only columns and primary keys.
     pub(crate) fn of(
         [source, target]: [&Endpoint; 2],
         [config, sink]: [&Value; 2],
@@ -207,7 +216,8 @@ impl Schema {
         })
     }
 
-    /// Lists the source's tables, and runs `pg_dump` if it is needed. Changes nothing.
+    /// Returns a `Copier` for the source database's tables. Runs `pg_dump` if it is needed. Changes
+    /// neither database.
     pub(super) async fn copier(&self) -> Result<Copier, CliError> {
         let mut source = Database::connect(&self.source, "source", STATEMENT_TIMEOUT).await?;
         let all = source.tables().await?;
@@ -239,7 +249,7 @@ impl Schema {
         Copier::new(&self.sink_config, selection).map_err(|error| CliError::usage(error.what))
     }
 
-    /// Prints the SQL of a new pipeline.
+    /// Prints the SQL that a new pipeline would run in the target database.
     pub(super) async fn print_sql(&self) -> Result<(), CliError> {
         let preview = self.copier().await?.preview().await.map_err(failed)?;
         output::line(if preview.sql.is_empty() {
@@ -251,7 +261,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Creates what must exist before the first copy. With `reports`, also lists what is left out.
+    /// Creates the tables and other schema objects that the target database needs before the
+    /// initial snapshot. If `reports` is true, also prints the objects that are not copied.
     pub(super) async fn prepare(&self, copier: &Copier, reports: bool) -> Result<(), CliError> {
         let preview = copier.prepare().await.map_err(failed)?;
         if !preview.sql.is_empty() {
@@ -265,8 +276,10 @@ impl Schema {
         Ok(())
     }
 
-    /// Creates everything that is outstanding at `stage`, and lists what is left out. The target
-    /// must have caught up. Returns the kind and name of each object that the target rejected.
+    /// Creates the schema objects that were deferred until `stage`, and prints those that are not
+    /// copied. The target database must have caught up.
+    ///
+    /// Returns the kind and name of each object that the target rejected.
     pub(crate) async fn finish(&self, stage: Stage) -> Result<Vec<String>, CliError> {
         let omissions = self.copier().await?.finish(stage).await.map_err(failed)?;
         let rejected = omissions.iter().filter(|own| matches!(own.reason, Reason::Rejected(_)));
@@ -317,8 +330,11 @@ fn is_highwater_table(name: &str) -> bool {
         .any(|own| name.strip_prefix("highwater_") == Some(own))
 }
 
-/// Describes omissions of one reason and kind: by name if Highwater can create them, and otherwise
-/// each with its definition.
+/// Formats a group of schema objects that were not copied. All `omissions` must have the same
+/// reason and kind.
+///
+/// Objects that Highwater can create later are listed by name. Others are printed with their SQL
+/// definition.
 fn lines(omissions: &[Omission]) -> Vec<String> {
     let Some(Omission { reason, kind, .. }) = omissions.first() else { return Vec::new() };
     if matches!(reason, Reason::NeedsFull | Reason::AtCutover) {

@@ -1,6 +1,7 @@
-//! Checks the target of a SQL Server or Oracle source, whose tables this command cannot list.
+//! Checks the target database when the source is SQL Server or Oracle.
 //!
-//! The checks cover every existing target table that the sink might write.
+//! The command cannot list the tables of such a source, so it checks every existing target table
+//! that the sink might write.
 
 use highwater_verify::{Database, Engine, TableName};
 
@@ -9,17 +10,19 @@ use super::copies::remove_written;
 use super::obstacles::{Features, Obstacle};
 use crate::error::CliError;
 
-/// The facts about a pipeline that limit which target tables it can write.
+/// The pipeline settings that determine which target tables the sink might write.
 pub(super) struct Selection<'a> {
     /// The name of the sink connector.
     pub(super) sink: &'a str,
     /// The value of `--tables`. Empty if any table may be captured.
     pub(super) tables: &'a [String],
-    /// Whether the sink exists, and the source connector keeps its list of tables.
+    /// Whether the sink already exists and this run does not change the source connector's table
+    /// list.
     pub(super) is_unchanged: bool,
 }
 
-/// Checks the target, and changes nothing in it.
+/// Checks that the target database is usable for a SQL Server or Oracle source. Does not modify the
+/// database.
 pub(super) async fn target(
     target: &mut Database,
     setup: &Setup<'_>,
@@ -70,8 +73,8 @@ pub(super) async fn target(
     conclude(target, setup, &features, found).await
 }
 
-/// Returns true if the target table named `copy` may belong to one of the source's `tables`, which
-/// have the syntax of `--tables`.
+/// Returns true if the target table named `copy` could be the replica of one of the source
+/// `tables`. The names in `tables` are as given with `--tables`.
 fn may_be_copy(copy: &str, tables: &[String]) -> bool {
     // PostgreSQL and MySQL shorten a longer name.
     const MAX_WHOLE_NAME: usize = 59;

@@ -161,7 +161,8 @@ fn stored(name: &str, done: &str, answer: &Value) -> Report {
     Report::new(document, text)
 }
 
-/// Returns the request's body: the file, overridden by the flags.
+/// Builds the stream attributes to send to the server. Reads the attributes file, if one is given,
+/// and applies the command-line flags on top.
 fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> {
     let body = match &given.file {
         None => json!({}),

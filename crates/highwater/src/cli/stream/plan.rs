@@ -1,8 +1,10 @@
-//! `highwater stream plan`: estimates how long a consumer can be offline.
+//! `highwater stream plan`: estimates how long a consumer can be offline without losing records.
 //!
-//! A trail's retention must exceed the offline time plus the response time, with a margin for the
-//! backlog and for maintenance. A consumer that was offline for time H, and reads 1/r times as fast
-//! as the source writes, needs H·r/(1−r) to catch up.
+//! The trail topic's retention must exceed the outage plus the time to detect and fix it. A margin
+//! is added for the backlog and for maintenance.
+//!
+//! After an outage of length H, a consumer needs H·r/(1−r) to catch up. Here r is the source's
+//! write rate divided by the consumer's read rate.
 
 use highwater_streams::Retention;
 use jiff::SignedDuration;

@@ -129,8 +129,8 @@ impl Tail<'_> {
         }
     }
 
-    /// Fails if the position is still `now`. Reconnecting at a later `now` would silently skip the
-    /// records written in between.
+    /// Fails if the position to resume from is still the keyword `now`. Reconnecting with `now`
+    /// would silently skip the records that were written while the connection was down.
     fn resumable(&self) -> Result<(), CliError> {
         if self.begin != "now" {
             return Ok(());
@@ -258,7 +258,8 @@ fn position_of(record: &RawValue) -> Option<String> {
     serde_json::from_str::<Positioned>(record.get()).ok()?.pos
 }
 
-/// Returns the error in a connection's closing record, if a retry would fail in the same way.
+/// Returns the error in the record that the server sends before it closes a stream connection, if
+/// the error is permanent. Returns `None` for any other record.
 fn final_ending(record: &RawValue) -> Option<CliError> {
     #[derive(serde::Deserialize)]
     struct Ending {

@@ -42,8 +42,8 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
     Ok(Report::new(document, text))
 }
 
-/// Converts a failed topic creation into a command error, with the error code that the embedded log
-/// uses.
+/// Converts a Kafka error from creating a topic into a command error with a remedy. Uses the
+/// embedded log's error codes, such as `LOG_INVALID_TOPIC`.
 fn not_made(topic: &str, error: &KafkaError) -> CliError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
@@ -206,7 +206,8 @@ fn topic_failure(cluster: &Cluster, topic: &str, error: &KafkaError) -> CliError
     if is_missing { topic_missing(topic, cluster.reader.bootstrap()) } else { failure(error) }
 }
 
-/// Fails if the cluster does not support holds (rule L7), because nothing would enforce the hold.
+/// Fails if the cluster does not support retention holds (rule L7), because such a cluster would
+/// delete the held records.
 async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CliError> {
     let settings = cluster
         .admin
@@ -225,7 +226,8 @@ fn knows_holds(settings: &[TopicSetting]) -> bool {
     settings.iter().any(|setting| setting.name == OF_THE_EMBEDDED_LOG)
 }
 
-/// Returns each partition's log start offset, in the notation of a hold setting.
+/// Returns each partition's log start offset as `PARTITION:OFFSET`, the format of a retention hold.
+/// A topic with one partition gives only `OFFSET`.
 async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CliError> {
     let partitions = cluster.partitions(topic).await?;
     let mut starts = Vec::with_capacity(partitions.len());

@@ -86,8 +86,8 @@ pub(crate) fn is_internal(topic: &TopicDescription) -> bool {
     topic.internal || topic.name.starts_with("highwater.") || topic.name.starts_with("__")
 }
 
-/// Returns the sum of the partitions' offset ranges. This is the record count, unless compaction or
-/// aborted transactions have left gaps. Returns `None` if a partition is unavailable.
+/// Estimates a topic's record count as the sum of its partitions' offset ranges. Compaction and
+/// aborted transactions make the estimate too high. Returns `None` if a partition is unavailable.
 async fn kept(cluster: &Cluster, topic: &TopicDescription) -> Option<i64> {
     let mut kept = 0_i64;
     for partition in 0..topic.partitions {

@@ -8,12 +8,14 @@ use serde_json::{Value, json};
 use super::visit::{Failure, Page, Visit};
 use crate::output::{items, plain, segment};
 
-/// Returns the path of one of Kafka Connect's routes for the connector.
+/// Returns the URL path of a Kafka Connect REST endpoint for the connector that this page shows.
+/// `rest` is appended to the path.
 fn connect(visit: &Visit, rest: &str) -> String {
     format!("/connectors/{}/{rest}", segment(visit.param("name")))
 }
 
-/// Returns the path of one of Highwater's own routes for the connector.
+/// Returns the URL path of a Highwater-specific REST endpoint for the connector that this page
+/// shows. `rest` is appended to the path.
 fn own(visit: &Visit, rest: &str) -> String {
     format!("/highwater/v1{}", connect(visit, rest))
 }

@@ -12,13 +12,13 @@ use crate::output::{items, plain, segment};
 /// The prefix of the form fields that are configuration keys.
 const KEY_FIELD: &str = "key:";
 
-/// High-importance keys that get no form field, because a first connector does not need them or the
-/// form sets them itself.
+/// Configuration keys that the new-connector form omits despite their high importance. Either a
+/// basic connector does not need them, or the form sets them automatically.
 const WITHOUT_FIELD: [&str; 5] =
     ["name", "connector.class", "tasks.max", "debezium.defaults", "trail.retention.ms"];
 
-/// A key that always gets a form field, because a second connector on the same database needs its
-/// own value.
+/// A configuration key that the new-connector form always shows, because two connectors on the same
+/// database need different values for it.
 const WITH_FIELD: &str = "publication.name";
 
 fn plugin_path(visit: &Visit) -> String {

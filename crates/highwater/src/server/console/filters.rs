@@ -11,7 +11,8 @@ use crate::units;
 
 const UNKNOWN: &str = "–";
 
-/// The size of a chart's drawing, which the stylesheet stretches.
+/// The width and height of a chart in SVG units. The stylesheet scales the chart to its displayed
+/// size.
 const CHART: (f64, f64) = (600.0, 100.0);
 
 pub(super) fn register(environment: &mut Environment<'_>) {
@@ -66,7 +67,8 @@ fn change(text: &str) -> Option<Json> {
     Some(json!({ "operation": operation, "table": table, "row": row.map(Json::to_string) }))
 }
 
-/// Returns the SVG paths of a series and its maximum. An unknown value leaves a gap.
+/// Converts a series of values into SVG paths for a chart. Returns JSON with the `line` path, the
+/// `area` path and the `max` value. A `None` value leaves a gap in the chart.
 fn chart(series: &[Option<f64>]) -> Json {
     let Some(max) = series.iter().flatten().copied().reduce(f64::max) else { return Json::Null };
     let (width, height) = CHART;
@@ -88,7 +90,8 @@ fn chart(series: &[Option<f64>]) -> Json {
     json!({ "line": line, "area": area, "max": max })
 }
 
-/// Renders an error code's page. Only links to other codes remain, because the manual is not served.
+/// Renders an error code's Markdown page as HTML. Keeps only the links to other error codes,
+/// because the console does not serve the rest of the documentation.
 fn error_page(markdown: &str) -> String {
     let mut is_linked = false;
     let events = Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|mut event| {

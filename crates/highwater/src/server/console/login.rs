@@ -35,7 +35,8 @@ impl Cookie {
         Self { secret: secret.unwrap_or_default().to_owned(), name }
     }
 
-    /// Sets the cookie, or removes it if `secret` is empty, and redirects.
+    /// Returns a redirect to `to` that sets the session cookie to `secret`. An empty `secret`
+    /// deletes the cookie.
     fn redirect(&self, console: &Console, secret: &str, to: &str) -> Response {
         let seconds = if secret.is_empty() { 0 } else { sessions::LIFETIME.as_secs() };
         let secure = if console.is_secure { "; Secure" } else { "" };
@@ -54,8 +55,10 @@ fn destination(fields: &Map<String, Value>) -> &str {
     if next.starts_with(HOME) && next.bytes().all(|it| it.is_ascii_graphic()) { next } else { HOME }
 }
 
-/// Redirects an unauthenticated request to the login page. `page` is the URL to return to after a
-/// GET. For a form submission, `page` is `None` and `path` is the form's action.
+/// Redirects an unauthenticated request to the login page.
+///
+/// For a GET request, `page` is the URL to return to after the login. For a form submission, `page`
+/// is `None` and `path` is the URL that the form was posted to.
 pub(super) fn required(page: Option<&str>, path: &str) -> Response {
     let query = match (page, path.rsplit_once('/')) {
         (Some(page), _) => format!("next={}", segment(page)),

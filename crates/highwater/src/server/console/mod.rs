@@ -1,6 +1,8 @@
-//! The web console at `/console/`. Its pages call the REST routes in this process as the visitor,
-//! so they show and allow exactly what the API does. Templates and assets are in the crate's
-//! `console` folder. Uses `security`.
+//! The web console at `/console/`.
+//!
+//! Its pages call the REST API in-process as the logged-in user, so the console enforces the same
+//! permissions as the API. Templates and assets are in the crate's `console` folder. Depends on the
+//! `security` module.
 
 mod connector;
 mod create;
@@ -83,7 +85,8 @@ async fn with_headers(mut response: Response) -> Response {
     response
 }
 
-/// Sends a browser from `/` to the console. `Accept` cannot identify one: Java asks for HTML by default.
+/// Redirects a browser from `/` to the web console. Browsers are not detected by the `Accept`
+/// header, because Java's HTTP client also asks for HTML by default.
 pub(crate) async fn redirect_browsers(request: Request, next: Next) -> Response {
     let is_page = request.headers().get("sec-fetch-dest").is_some_and(|it| it == "document");
     if is_page && request.method() == Method::GET && request.uri().path() == "/" {

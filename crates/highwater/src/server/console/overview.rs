@@ -16,12 +16,12 @@ use crate::security::{sees_all_parts, sees_row_data};
 /// content.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
-/// A cache of the rendered overview of the whole server. One entry masks the row data in errors,
-/// and the other shows it.
+/// A cache of the rendered overview page, with two entries. One is for users who may see row data
+/// in error messages, and the other has that data masked.
 #[derive(Default)]
 pub(crate) struct SharedOverview([Mutex<Option<Rendered>>; 2]);
 
-/// Content, and the time at which it was rendered.
+/// The time at which a page was rendered, and its HTML.
 type Rendered = (Instant, Arc<str>);
 
 /// Returns the path of the overview API to call for this user: the whole server's overview, or only

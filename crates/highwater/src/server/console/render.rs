@@ -48,14 +48,16 @@ fn needs_escape(letter: char) -> bool {
     is_hidden(letter) && !matches!(letter, '\n' | '\t')
 }
 
-/// Writes control characters and bidirectional marks as escapes, so that data cannot disguise itself.
+/// Escapes control characters and Unicode bidirectional marks, so that displayed data cannot hide
+/// or reorder text on the page.
 fn visible(text: &str) -> String {
     let shown =
         |it: char| if needs_escape(it) { it.escape_default().to_string() } else { it.into() };
     text.chars().map(shown).collect()
 }
 
-/// Converts JSON for templates. A number that is not an `i64` stays text, so that no digit changes.
+/// Converts a JSON value into a template value. A number that does not fit an `i64` becomes a
+/// string, so that it is not rounded.
 pub(super) fn value(json: &Json) -> Value {
     match json {
         Json::Null => Value::from(()),

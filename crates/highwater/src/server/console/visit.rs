@@ -1,4 +1,5 @@
-//! One request to the console: its user and fields, its REST calls, and its answer.
+//! The context of one web console request: its user, its form or query fields, and helpers that
+//! call the REST API and build the response.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,10 +20,11 @@ const FORM_EXPIRED: &str = "CONSOLE_FORM_EXPIRED";
 /// A page, or the reason why it cannot be shown.
 pub(super) type Page = Result<Response, Failure>;
 
-/// A failed REST call. As a response, it is the error page.
+/// The error of a REST call that a console page made. Converting it into a response renders the
+/// error page.
 pub(super) struct Failure {
     pub(super) status: StatusCode,
-    /// The error's code, message, preserved state and remedy, as JSON (rule U3).
+    /// The error as JSON: its code, its message, what data is safe, and the remedy (rule U3).
     pub(super) error: Value,
     frame: Arc<Value>,
 }
@@ -34,7 +36,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// An authenticated request. The form of a POST has passed the CSRF check.
+/// An authenticated request to the web console. A POST request has also passed the CSRF check.
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
     pub(super) pass: Session,
@@ -43,13 +45,14 @@ pub(super) struct Visit {
     params: Map<String, Value>,
     /// The query of a GET, or the form of a POST.
     pub(super) fields: Map<String, Value>,
-    /// Whether an open page is refreshing itself.
+    /// Whether this request is an automatic refresh of a page that is already open.
     pub(super) is_refresh: bool,
     /// The data of the layout that all pages share.
     frame: Arc<Value>,
 }
 
-/// Returns the query of a GET, or the form of a POST. The listener has limited its size.
+/// Parses the query string of a GET request, or the form body of a POST request. The HTTP listener
+/// has already limited their size.
 pub(super) async fn fields(request: Request) -> Map<String, Value> {
     let encoded = match request.method().is_safe() {
         true => request.uri().query().unwrap_or_default().to_owned().into(),
@@ -58,7 +61,7 @@ pub(super) async fn fields(request: Request) -> Map<String, Value> {
     form_urlencoded::parse(&encoded).map(|(key, value)| (key.into(), value.into())).collect()
 }
 
-/// Returns a field, or "" if it is missing.
+/// Returns the form or query field `name`, or an empty string if it is missing.
 pub(super) fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
     fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
@@ -114,18 +117,19 @@ impl Visit {
         text(&self.params, name)
     }
 
-    /// Returns a field of the query or form, or "".
+    /// Returns the form or query field `name`, or an empty string if it is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         text(&self.fields, name)
     }
 
-    /// Returns the server's URL as the visitor has entered it.
+    /// Returns the server's base URL as the user's browser sees it, such as
+    /// `https://example.com:8083`.
     pub(super) fn origin(&self) -> String {
         let scheme = if self.console.is_secure { "https" } else { "http" };
         format!("{scheme}://{}", self.frame["host"].as_str().unwrap_or_default())
     }
 
-    /// Calls a REST route as the visitor.
+    /// Calls a REST endpoint in-process, with the permissions of the logged-in console user.
     pub(super) async fn call(
         &self,
         method: Method,

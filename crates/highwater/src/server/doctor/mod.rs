@@ -1,4 +1,5 @@
-//! `GET /highwater/v1/doctor` and `server --check`: findings about the server and what it runs on.
+//! Diagnostic checks of the server and its host machine, for `GET /highwater/v1/doctor` and
+//! `highwater server --check`.
 
 pub(crate) mod folders;
 
@@ -117,8 +118,8 @@ pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     })
 }
 
-/// Returns a warning if a listener without both TLS and authentication is bound to a non-loopback
-/// address. The warning is a reminder, because the operator allowed this (rule A2).
+/// Returns a warning if a listener on a non-loopback address lacks TLS or authentication. It is not
+/// an error, because the operator has explicitly allowed this (rule A2).
 fn of_listener(flag: &str, address: SocketAddr) -> Option<Finding> {
     let open = !address.ip().is_loopback();
     open.then(|| {
@@ -152,8 +153,8 @@ fn of_opening(opening: &Opening) -> Option<Finding> {
     })
 }
 
-/// Returns the severity and impact of an unclean shutdown, given the truncated and offline
-/// partitions.
+/// Returns the severity and the explanation for the finding about an unclean shutdown. `cut` names
+/// the partitions that recovery truncated. `offline` counts those that could not be opened.
 fn after_unclean(cut: &[String], offline: usize) -> (Severity, String) {
     if !cut.is_empty() {
         let names = cut.join(", ");
@@ -234,7 +235,8 @@ fn of_archive(log: &Log) -> Vec<Finding> {
     fault.into_iter().chain(gap).map(|finding| finding.about("archive")).collect()
 }
 
-/// Returns a finding for each broken hold, so that its owner learns of the loss (rule L7).
+/// Returns a finding for each retention hold on the topic that was broken, so that the hold's owner
+/// learns that held records were deleted (rule L7).
 fn of_holds(topic: &TopicInfo) -> Vec<Finding> {
     let broken = topic.config.holds.iter().filter(|hold| hold.broken_ms.is_some());
     broken

@@ -1,5 +1,5 @@
-//! Buffers HTTP request bodies before any handler runs, with limits on size, total memory and time.
-//! The handlers have no limit of their own apart from their library's 2 MiB.
+//! Buffers HTTP request bodies before any handler runs, and limits their size, total memory and
+//! receive time. Without this module, the only limit would be axum's default of 2 MiB.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::security::Refusal;
 
 /// Maximum size of a body, in bytes. No configuration is larger.
 const LARGEST: usize = 1 << 20;
-/// Unit in which request bodies reserve memory from the shared budget, in bytes. A smaller body
-/// reserves nothing, because the connection limit bounds the total size of such bodies.
+/// Request bodies reserve memory from the shared budget in units of this many bytes. A body smaller
+/// than one unit reserves nothing, because the connection limit already bounds the total.
 const FREE: usize = 16 << 10;
 /// Memory budget, in bytes, shared by all request bodies of at least [`FREE`] bytes.
 const MEMORY: usize = 32 << 20;

@@ -1,4 +1,5 @@
-//! Support for browser pages that open a stream: tickets, and rejections that a page can read.
+//! Support for browsers that open a stream over a WebSocket. Issues single-use login tickets, and
+//! reports rejections in a form that JavaScript can read.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -52,7 +53,8 @@ pub(super) async fn issue_ticket(
     ([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response()
 }
 
-/// The parameters of a stream's URL that the listener handles.
+/// The query parameters of a stream URL that the HTTP listener handles itself: `ticket` and
+/// `refusal`.
 #[derive(Default)]
 pub(super) struct BrowserParameters {
     pub(super) ticket: Option<String>,

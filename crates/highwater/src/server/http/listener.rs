@@ -24,13 +24,13 @@ use tokio::task::JoinSet;
 
 use super::stall::{Release, StallGuard};
 
-/// Timeout for receiving a request head, counted from the end of the previous response. A new
-/// connection gets the same time again for its first byte.
+/// Timeout for receiving the request line and headers, counted from the end of the previous
+/// response. A new connection also has this long to send its first byte.
 const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a response write that makes no progress because the peer is not reading.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of the request line and headers together, in bytes. The longest `pos` of a stream
-/// is half of this.
+/// Maximum size of the request line and headers together, in bytes. This is twice the size of the
+/// longest stream position (`pos`) that a client can send.
 const LARGEST_HEAD: usize = 32 << 10;
 
 /// Accepts connections until `stopping` is set, then waits for requests in flight to finish.

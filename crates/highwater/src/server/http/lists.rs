@@ -1,4 +1,5 @@
-//! Filters the responses that list resources by the grants of their user.
+//! Filters HTTP responses that list resources, so that a user sees only the resources that the user
+//! has permission for.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};

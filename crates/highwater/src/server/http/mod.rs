@@ -39,8 +39,8 @@ use crate::security::{AccessRequest, HttpAccess, Refusal};
 use body::{BodyBudget, BufferedBody};
 use browsers::BrowserParameters;
 
-/// The gate in front of the components' routes. While the server starts, it rejects requests and
-/// reports the progress.
+/// Holds back requests to the components' HTTP routes until the server has started. During startup,
+/// it rejects them with a response that reports the progress.
 pub(crate) struct Gate {
     pub(crate) readiness: Readiness,
     parts: OnceLock<Router>,
@@ -51,7 +51,7 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Returns a closed gate.
+    /// Creates a gate that rejects requests until `open` is called.
     pub(crate) fn new() -> Self {
         Self {
             readiness: Readiness::new(),
@@ -147,7 +147,7 @@ pub(crate) fn router(
     pages.route_layer(guard).merge(api).layer(middleware::from_fn(console::redirect_browsers))
 }
 
-/// The console's settings, if it is served.
+/// The session store and the TLS flag that the web console needs.
 pub(crate) struct ConsoleSetup {
     pub(crate) sessions: Sessions,
     pub(crate) is_secure: bool,
@@ -195,7 +195,8 @@ impl Guard {
         }
     }
 
-    /// Logs each kind of refusal at most once a second, because anyone can provoke it.
+    /// Logs a rejected request. Each kind of rejection is logged at most once a second, so that a
+    /// client cannot flood the log.
     fn log_refusal(&self, refusal: Refusal, request: &Request<Body>) {
         let (mut logged, now) = (self.logged.lock(), Instant::now());
         if logged.get(refusal.code()).is_none_or(|at| now - *at >= Duration::from_secs(1)) {

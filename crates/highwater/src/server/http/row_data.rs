@@ -1,4 +1,5 @@
-//! Hides the row keys and values that messages quote from everyone but administrators.
+//! Masks the row keys and values that are quoted in HTTP responses, such as in error messages. Only
+//! administrators see them.
 
 use axum::body::Body;
 use axum::http::{StatusCode, header};
@@ -10,12 +11,13 @@ use serde_json::Value;
 
 use crate::security::sees_row_data;
 
-/// A marker for a response that holds records and must not be filtered. Its route has already
-/// checked the user's grant.
+/// Marks a response that contains topic records, so that its row data is not masked. The route has
+/// already checked that the user may read the records.
 #[derive(Clone, Copy)]
 pub(crate) struct Verbatim;
 
-/// Shows or hides the marked row data in every string of `document`, according to `is_shown`.
+/// Processes the row data quoted in the strings of a JSON `document`. The data is kept if
+/// `is_shown` is true, and masked otherwise.
 fn filter(document: &mut Value, is_shown: bool) {
     match document {
         Value::String(text) if text.contains(ROW_DATA_START) => {
@@ -37,7 +39,8 @@ fn filter(document: &mut Value, is_shown: bool) {
     }
 }
 
-/// Filters a JSON response for the user of `pass`. Other responses pass unchanged.
+/// Masks the row data quoted in a JSON response, unless the user of the session `pass` may see it.
+/// Responses that are not JSON are returned unchanged.
 pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) -> Response {
     let content_type = response.headers().get(header::CONTENT_TYPE);
     let is_json = content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));

@@ -13,8 +13,8 @@ use crate::units;
 /// Time without a delivered record after which a running connector counts as idle, in milliseconds.
 const RECENT_MS: i64 = 15_000;
 
-/// Time without a delivered record after which a source's high lag is considered outdated, in
-/// milliseconds. A source that has a backlog delivers continuously.
+/// A source connector's last measured lag is ignored if the connector has delivered no record for
+/// this many milliseconds. A connector that really has a backlog delivers continuously.
 const BUSY_MS: i64 = 4_000;
 
 /// Lag at which a connector counts as behind, in seconds.
@@ -82,7 +82,7 @@ pub(super) fn facts<'a>(
 }
 
 /// Returns the time at which a sink last skipped a record, in Unix milliseconds. Returns `None` if
-/// the sink has written a record since then, or within [`RECENT_MS`].
+/// the sink wrote a record after that time, or within the last [`RECENT_MS`] milliseconds.
 fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64> {
     let is_followed = |skipped: &i64| {
         let from = (*skipped).min(now.as_millisecond() - RECENT_MS);
@@ -109,7 +109,8 @@ fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -
     connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < within_ms)
 }
 
-/// Returns the connector's verdict, based on the worst state of the connector and its tasks.
+/// Determines a connector's overall state and its explanation, from the worst state among the
+/// connector and its tasks.
 pub(super) fn decide(
     connector: &ConnectorSummary,
     trend: Trend,

@@ -14,7 +14,7 @@ const MAX_SAMPLES: usize = 180;
 
 const MAX_CHANGES: usize = 50;
 
-/// The lag's trend is measured over this many samples.
+/// Number of recent samples used to decide whether a connector's lag is growing or shrinking.
 const TREND_SAMPLES: usize = 6;
 
 /// A connector's metrics at one point in time.
@@ -57,8 +57,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Creates a new connector's history with one empty sample, dated one interval ago. The first
-    /// rate then counts all records delivered so far.
+    /// Creates the metrics history of a new connector. It starts with a zero sample dated one
+    /// sampling interval ago, so that the first rate includes all records delivered so far.
     pub(super) fn new(now: Timestamp) -> Self {
         let at = now.checked_sub(INTERVAL).unwrap_or(now);
         let samples = [Sample { at, records: None, lag_seconds: None }].into();
@@ -97,7 +97,7 @@ impl History {
         }
     }
 
-    /// Returns the points of the charts, oldest first.
+    /// Returns the data points for the connector's rate and lag charts, oldest first.
     pub(super) fn points(&self) -> Value {
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1)).rev();
         let point = |(sample, earlier): (&Sample, &Sample)| {

@@ -70,7 +70,8 @@ async fn server(
     report(&overview, log, &pass)
 }
 
-/// Returns the overview without the log's status, which needs a grant on the cluster.
+/// Returns the server overview for a user who has grants only on individual resources. Omits the
+/// log's status, which requires a grant on the cluster.
 async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,
@@ -145,7 +146,8 @@ impl Overview {
         }
     }
 
-    /// Returns a connector's state and its JSON. 64-bit numbers are strings (rule U1).
+    /// Returns a connector's state, and its JSON entry for the overview. 64-bit numbers are strings
+    /// (rule U1).
     fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> (Health, Value) {
         let sample = sample_of(connector, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));

@@ -133,7 +133,7 @@ pub(crate) fn method(method: &Method) -> &'static str {
 pub(crate) struct LogGauges {
     log: Log,
     data_dir: PathBuf,
-    /// The topics that have series, with their partition counts.
+    /// The topics that currently have metric series, with their partition counts.
     shown: Mutex<BTreeMap<String, i32>>,
 }
 
@@ -172,8 +172,8 @@ impl LogGauges {
         }
     }
 
-    /// Sets the series of topics that are not in `there` (deleted topics) to NaN, which removes
-    /// those series from the output.
+    /// Removes the metrics of deleted topics from the Prometheus output, by setting them to NaN.
+    /// `there` maps each existing topic to its partition count.
     fn forget(&self, there: BTreeMap<String, i32>) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         for (topic, partitions) in shown.iter().filter(|(topic, _)| !there.contains_key(*topic)) {

@@ -40,7 +40,7 @@ const CRATES: &[&str] = &[
     "highwater_worker",
 ];
 
-/// Module loggers of earlier releases, and the modules that replaced them.
+/// Pairs of a module's logger name in an earlier release and its current logger name.
 const MOVED: [(&str, &str); 1] = [("highwater_worker::runner", "highwater_worker::task::runner")];
 
 /// Maximum number of loggers, including modules. Each name uses memory for as long as the server

@@ -1,4 +1,4 @@
-//! Log output, log levels, and the metrics of the process and the log.
+//! Diagnostic logging, run-time log levels, and metrics for the process and the embedded log.
 
 pub(crate) mod gauges;
 pub(crate) mod log_levels;

@@ -72,8 +72,8 @@ impl Judge<'_> {
         self.faults.push(what);
     }
 
-    /// Returns true if a committed record may have been removed by retention, or by compaction
-    /// because a later record has its key.
+    /// Returns true if the log was allowed to remove this committed record, either by retention or
+    /// by compaction.
     fn may_be_gone(&self, place: PartitionId, offset: i64, record: &Record) -> bool {
         if place.0 == AGED.name {
             return offset < self.ending.committed.ranges[&place].low;
@@ -166,8 +166,8 @@ impl Judge<'_> {
         }
     }
 
-    /// Checks that the live readers saw every final record, and that every record they saw still
-    /// exists.
+    /// Checks the consumers that read during the test. They must have seen every record of the
+    /// final log, and every record that they saw must still exist.
     fn readers_that_went_along_saw_the_same(&mut self) {
         let ending = self.ending;
         for (view, found) in

@@ -1,5 +1,5 @@
-//! Self-test of the checker. A clean result means something only if the checker detects real
-//! faults, so the final state is corrupted in each way that a log could fail.
+//! Self-test of the crash test's checker. Corrupts the final log contents in each way that a log
+//! could fail, and asserts that the checker reports the corruption.
 
 use std::fs;
 use std::path::Path;
@@ -55,7 +55,7 @@ const DAMAGES: [(&str, Damage); 8] = [
     }),
 ];
 
-/// Returns a record of the plain topic from a transaction with this outcome.
+/// Returns a record that was sent to the `PLAIN` topic in a transaction that ended with `outcome`.
 fn of_plain(ledger: &Ledger, outcome: Outcome) -> Sent {
     let ended = ledger.transactions.values().filter(|one| one.outcome == outcome);
     let mut sent = ended.flat_map(|one| &one.sent);

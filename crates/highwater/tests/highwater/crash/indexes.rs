@@ -87,8 +87,8 @@ fn has_only_true_entries_more(path: &Path, found: &[u8], rebuilt: &[u8], log: &[
         && found.iter().all(|entry| reached.contains(entry))
 }
 
-/// Returns each timestamp that was a new maximum when its batch was appended, with that batch's
-/// last offset.
+/// Returns the valid time index entries for a log segment. Each batch that raises the maximum
+/// timestamp gives one entry: its timestamp and its last offset.
 fn greatest(log: &[u8]) -> BTreeSet<Entry> {
     let (mut reached, mut greatest) = (BTreeSet::new(), -1);
     for batch in batches(log) {
@@ -109,8 +109,8 @@ struct Aborted {
     last_stable: i64,
 }
 
-/// Returns true if each entry of an aborted-transaction index covers at least the offsets of the
-/// transaction's records that remain after compaction.
+/// Returns true if each entry of the aborted-transaction index still covers all records of its
+/// transaction that compaction has not removed.
 fn covers_what_is_left(
     path: &Path,
     found: &[u8],

@@ -54,13 +54,14 @@ pub type Records = BTreeMap<i64, Record>;
 
 #[derive(Default)]
 pub struct Ledger {
-    /// Every record that any client had acknowledged or read. The record at an offset must never
-    /// change.
+    /// Every record that was acknowledged to a producer or read by a consumer. The record at an
+    /// offset must never change.
     pub known: BTreeMap<PartitionId, Records>,
     /// The offsets acknowledged to idempotent producers.
     pub acknowledged: Vec<(PartitionId, i64)>,
     pub transactions: BTreeMap<Name, Transaction>,
-    /// The offsets that the live readers received.
+    /// The offsets that consumers received while the test was running, by isolation level and
+    /// partition.
     pub seen: BTreeMap<View, BTreeMap<PartitionId, BTreeSet<i64>>>,
     /// The offset up to which `DeleteRecords` succeeded.
     pub deleted: BTreeMap<PartitionId, i64>,
@@ -77,7 +78,8 @@ impl Ledger {
         self.faults.push(what);
     }
 
-    /// Notes the record at an offset. A different earlier record at that offset is a violation.
+    /// Remembers which record was observed at an offset. Reports a violation if a different record
+    /// was observed there earlier.
     fn know(&mut self, place: PartitionId, offset: i64, record: &Record) {
         let known = self.known.entry(place).or_default();
         let before = known.entry(offset).or_insert_with(|| record.clone());

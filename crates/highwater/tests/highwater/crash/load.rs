@@ -1,4 +1,5 @@
-//! The producers' common parts: librdkafka, and a delivery callback that writes to the ledger.
+//! Code shared by the crash test's producers: the librdkafka setup, and a delivery callback that
+//! records each acknowledgement.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +44,7 @@ pub fn client_config(kafka: &str) -> ClientConfig {
     config
 }
 
-/// The delivery context of a record: sent outside a transaction, or within one.
+/// Tells the delivery callback whether a record was sent inside or outside a transaction.
 pub enum Tag {
     Alone { place: PartitionId, record: Record },
     In { name: Name, number: usize },

@@ -82,8 +82,8 @@ pub fn read_all(kafka: &str, view: View) -> LogContents {
     found
 }
 
-/// Reads a topic from its beginning across all restarts, and notes each record in the ledger. The
-/// run stops it once it has seen all final records.
+/// Consumes a topic from its beginning, across server restarts, and adds each record to the ledger
+/// of observations. The test stops this consumer once it has read the final record.
 pub fn follow(load: &Load, view: View, topic: &Topic) {
     let reader = consumer(&load.kafka, view, topic, Offset::Beginning);
     while !load.is_stopped() {

@@ -165,8 +165,8 @@ impl Run {
         ending
     }
 
-    /// Waits until the live readers reach each partition's last record. The checker later verifies
-    /// that they missed none.
+    /// Waits until the background consumers have reached the last record of each partition. The
+    /// checker later verifies that they missed no record.
     fn wait_for_readers(&self, view: View, found: &LogContents) {
         self.wait("those that read along", |run| {
             let ledger = run.ledger();

@@ -1,4 +1,5 @@
-//! The workload's topics, which differ in how they may legitimately lose records.
+//! The topics of the crash test. They differ in whether retention, deletion or compaction may
+//! remove their records.
 
 use highwater_kafka::{Admin, NewTopic, Reader};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};

@@ -152,7 +152,8 @@ pub fn run(load: &Load, who: u64) {
     }
 }
 
-/// Abandons open transactions, which the coordinator must abort after their timeout.
+/// Starts transactions and never ends them, so that the coordinator must abort them when they time
+/// out.
 pub fn abandon(load: &Load, who: u64) {
     let mut numbers = Numbers::new(load.seed ^ who);
     for number in 0_u64.. {

@@ -1,4 +1,5 @@
-//! A full log, size limits, huge configurations and changes with an unknown outcome.
+//! Tests of a full log, size limits, very large configurations, and requests whose response is
+//! lost.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -152,7 +153,8 @@ fn a_syntax_error_in_a_long_list_is_found_before_the_list_is_compiled() {
     assert!(status == 400 && body.contains("expression at position 2001"), "{body}");
 }
 
-/// Forwards Kafka requests, and closes the connection instead of returning the response to a change.
+/// Runs a Kafka proxy that simulates lost responses. After forwarding a request that modifies the
+/// cluster, it closes the connection instead of returning the response.
 fn lose_responses(listener: &TcpListener, broker: &str) {
     const CHANGES: [u8; 3] = [19, 20, 44];
     let frame = |from: &mut TcpStream| {

@@ -1,5 +1,5 @@
-//! Tests that list routes show a user only the resources that the user may also fetch individually,
-//! for each role and for single grants.
+//! Tests that list endpoints show a user only the resources that the user may also fetch
+//! individually. Covers each role, and users with individual grants.
 
 use highwater_testkit::Deadline;
 use serde_json::json;
@@ -45,7 +45,8 @@ const LISTS: &[&str] = &[
     "/console/doctor?run=1",
 ];
 
-/// The routes of one resource that must not show its configuration. `#` stands for its number.
+/// Endpoints for a single resource whose responses must not reveal the resource's configuration.
+/// `#` in a path is replaced with the test resource's number.
 const DETAILS: &[&str] = &[
     "/connectors/connector-#",
     "/connectors/connector-#/tasks",
@@ -59,8 +60,8 @@ const DETAILS: &[&str] = &[
     "/console/streams/stream-#",
 ];
 
-/// Test cases as `[text, reference route, list route]`. The list route must show the text to a user
-/// exactly when the reference route does.
+/// Test cases as `[text, reference route, list route]`. A user must see `text` in the list route's
+/// response if and only if the user sees it in the reference route's response.
 const TEXTS: [[&str; 3]; 5] = [
     ["connector-#", "/connectors/connector-#/status", "/connectors"],
     ["setting-#", "/connectors/connector-#/config", "/connectors?expand=info"],
@@ -80,8 +81,8 @@ impl Guarded {
         assert_eq!(sent.0, 201, "{path}: {}", sent.1);
     }
 
-    /// Sends a GET as a console page's automatic refresh does, which may be answered from another
-    /// user's cached rendering. Returns `None` if access is denied.
+    /// Sends a GET request marked as an automatic console refresh, which the server may answer from
+    /// a cache shared between users. Returns `None` if access is denied.
     async fn get(&self, user: &str, path: &str) -> Option<String> {
         let login = format!("Bearer {}", self.token(user));
         let headers = [("Authorization", login.as_str()), ("Highwater-Refresh", "1")];

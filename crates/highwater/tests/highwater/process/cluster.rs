@@ -23,7 +23,8 @@ impl Group {
         format!("{}.{name}", self.name)
     }
 
-    /// Returns the group's lines of the `[worker]` section.
+    /// Returns the TOML lines that configure this worker group, for the `[worker]` section of a
+    /// server's settings.
     pub fn settings(&self) -> String {
         let topics = ["configs", "offsets", "status"];
         let topics = topics.map(|topic| format!("{topic}_topic = '{}'\n", self.topic(topic)));

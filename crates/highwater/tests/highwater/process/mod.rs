@@ -20,7 +20,7 @@ pub fn text(output: &Output) -> String {
     String::from_utf8_lossy(&both).into_owned()
 }
 
-/// A running server, as a type of this crate so that each test module can add its own methods.
+/// A running Highwater server. This wrapper type lets each test module add its own methods.
 pub struct Server(HighwaterServer);
 
 impl Server {

@@ -15,21 +15,27 @@ const NOT_COLUMNS: &str = "INDEX KEY FULLTEXT SPATIAL FOREIGN CHECK PARTITION";
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Alteration {
     pub(crate) edits: Vec<ColumnEdit>,
-    /// The columns of the new primary key. The list is empty if the key is dropped.
+    /// The columns of the new primary key, or `None` if the key is unchanged. An empty list means
+    /// that the key is dropped.
     pub(crate) primary_key: Option<Vec<String>>,
-    /// Whether a unique key may be added or dropped. The server can use one as the primary key.
+    /// Whether the statement may add or drop a unique key. This matters because the server can use
+    /// a unique key as the primary key.
     pub(crate) changes_unique_keys: bool,
     /// Whether all text columns get another character set.
     pub(crate) converts_text: bool,
-    /// Whether the row format changes in a way that `edits` does not describe.
+    /// Whether the statement changes the table's columns in a way that the parsed clauses in
+    /// `edits` do not describe.
     pub(crate) is_opaque: bool,
     /// Whether the statement ran in strict mode. Otherwise values that do not fit are replaced.
     pub(crate) is_strict: bool,
-    /// The table's new default character set, which is empty if the statement does not name it.
+    /// The table's new default character set, or `None` if it is unchanged. An empty string means
+    /// that the statement changes the default without naming a character set.
     pub(crate) charset: Option<String>,
-    /// Whether the table is system-versioned afterwards, if the statement changes that.
+    /// `Some(true)` if the statement enables MariaDB's system versioning, and `Some(false)` if it
+    /// disables it.
     pub(crate) versioning: Option<bool>,
-    /// The new foreign keys that have an action.
+    /// The foreign keys that the statement adds. Only keys whose `ON DELETE` or `ON UPDATE` action
+    /// changes child rows are listed.
     pub(crate) added_keys: Vec<ForeignKey>,
     /// The names of the dropped constraints, which may be foreign keys.
     pub(crate) dropped_keys: Vec<String>,
@@ -82,7 +88,7 @@ pub(crate) enum ColumnEdit {
     },
 }
 
-/// The part of a column's definition that follows its name.
+/// The type and attributes of a column in a DDL statement, such as `INT NOT NULL`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ColumnSpec {
     /// The first word of the type, in lower case.
@@ -95,7 +101,7 @@ pub(crate) struct ColumnSpec {
     pub(crate) is_nullable: Option<bool>,
     pub(crate) is_auto_increment: bool,
     pub(crate) placement: Option<Placement>,
-    /// The names in the expression of a generated column.
+    /// The identifiers in a generated column's expression, which include the columns that it reads.
     pub(crate) inputs: Vec<String>,
     /// The character set that the declaration names.
     pub(crate) charset: Option<String>,
@@ -181,7 +187,8 @@ impl<'a> Parser<'a> {
         Some(clauses.alteration)
     }
 
-    /// Reads one clause. Returns `None` if it concerns columns and is not understood.
+    /// Parses one `ALTER TABLE` clause into `clauses`. Returns `None` if the clause affects columns
+    /// but cannot be parsed.
     fn clause(&mut self, clauses: &mut Clauses) -> Option<()> {
         if self.eat("ADD") {
             self.eat("COLUMN");
@@ -267,7 +274,7 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// Reads table options up to the next comma. They need no comma between them.
+    /// Parses table options, such as `ENGINE=InnoDB CHARSET=latin1`, up to the next comma.
     fn table_options(&mut self, clauses: &mut Clauses) {
         loop {
             if let Some(charset) = self.charset() {
@@ -329,7 +336,8 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// Reads columns and keys up to and including the closing parenthesis.
+    /// Parses a comma-separated list of column and key definitions, including its closing
+    /// parenthesis.
     fn elements(&mut self, clauses: &mut Clauses, is_conditional: bool) -> Option<()> {
         loop {
             self.element(clauses, is_conditional)?;
@@ -466,8 +474,8 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// Returns the next token of a list's element, and skips anything in parentheses. Returns `None`
-    /// before the comma or parenthesis that ends the element.
+    /// Returns the next token of the current list item, skipping nested parentheses. Returns `None`
+    /// on reaching the comma or parenthesis that ends the item.
     fn token_of_element(&mut self) -> Option<Token<'a>> {
         if matches!(self.lexer.clone().next()?, Token::Symbol(',' | ')')) {
             return None;

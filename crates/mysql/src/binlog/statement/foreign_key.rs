@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use super::parser::Parser;
 use crate::name::TableName;
 
-/// A foreign key of a child table. The JSON is a stored format.
+/// A foreign key constraint. It is saved as JSON in the connector's state, so its serialized form
+/// must stay compatible.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ForeignKey {
-    /// The name of the constraint. Empty if the server chose a name that has not been read.
+    /// The name of the constraint. Empty if the server generated the name and the connector has not
+    /// looked it up.
     pub(crate) name: String,
     pub(crate) parent: TableName,
     /// The names of the child table's columns.

@@ -179,7 +179,8 @@ impl Parser<'_> {
         Some(())
     }
 
-    /// Handles `CREATE INDEX` and `DROP INDEX`, which can change the key of a table without a primary key.
+    /// Parses `CREATE INDEX` or `DROP INDEX`. These statements matter because a unique index serves
+    /// as the key of a table that has no primary key.
     fn seek_index(&mut self, is_drop: bool) -> bool {
         self.skip("ONLINE OFFLINE FULLTEXT SPATIAL VECTOR");
         let changes_unique_keys = self.eat("UNIQUE") || is_drop;

@@ -78,7 +78,8 @@ impl Parser<'_> {
         self.effects.extend(tables.iter().map(|found| (found.table.clone(), effect.clone())));
     }
 
-    /// Records a write to the table that has this alias. If no table has it, all count as written.
+    /// Records that the statement writes to the table named `alias`. If no table in `tables` has
+    /// that alias, all of them are assumed to be written.
     fn write_named(&mut self, tables: &[Reference], alias: &str) {
         let is_named = |found: &&Reference| found.alias.to_lowercase() == alias.to_lowercase();
         let count = self.effects.len();
