@@ -47,7 +47,7 @@ pub use objects::{
     Scope, counter_gaps, notes,
 };
 pub use report::{Difference, DifferenceKind, TableReport};
-pub use scan::{Options, compare};
+pub use scan::{CopyOptions, Options, compare, compare_copy};
 
 // Former names.
 #[doc(hidden)]

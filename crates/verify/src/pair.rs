@@ -40,8 +40,6 @@ pub(crate) struct Pair {
     pub(crate) missing_columns: Vec<String>,
     /// The source's columns that are left out on purpose.
     pub(crate) ignored_columns: Vec<String>,
-    /// The ignored columns that are generated in the source, and that the target lacks.
-    pub(crate) missing_generated_columns: Vec<String>,
     rules: Rules,
 }
 
@@ -54,7 +52,6 @@ impl Pair {
     ) -> Self {
         let (mut columns, mut missing_columns, mut ignored_columns) =
             ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
-        let mut missing_generated_columns = Vec::new();
         for column in &source.columns {
             // MySQL ignores the case of column names.
             let is_alike = |it: &&Column| {
@@ -63,10 +60,7 @@ impl Pair {
             let copy = target.columns.iter().find(|it| it.name == column.name);
             match copy.or_else(|| target.columns.iter().find(is_alike)) {
                 _ if is_ignored(&column.name) => ignored_columns.push(column.name.clone()),
-                None if column.is_generated => {
-                    ignored_columns.push(column.name.clone());
-                    missing_generated_columns.push(column.name.clone());
-                }
+                None if column.is_generated => ignored_columns.push(column.name.clone()),
                 None => missing_columns.push(column.name.clone()),
                 Some(copy) => {
                     let form = Form::of(column.kind, copy.kind);
@@ -105,7 +99,7 @@ impl Pair {
             }
         }
         let sides = [side(source, own, None), side(target, copies, marker)];
-        Self { sides, missing_columns, ignored_columns, missing_generated_columns, rules }
+        Self { sides, missing_columns, ignored_columns, rules }
     }
 
     /// Hashes the value of the column at index `at`, as the query from [`Side::details`] returned

@@ -51,8 +51,6 @@ pub struct TableReport {
     /// The source columns that were not compared: those that the user excluded, and generated
     /// columns that the target lacks.
     pub ignored_columns: Vec<String>,
-    /// The source's generated columns that the target lacks.
-    pub missing_generated_columns: Vec<String>,
     /// The number of source rows that were compared.
     pub rows: u64,
     /// The number of keys that were fetched from the source and the target because a checksum
@@ -77,7 +75,6 @@ impl TableReport {
             is_missing: false,
             missing_columns: Vec::new(),
             ignored_columns: Vec::new(),
-            missing_generated_columns: Vec::new(),
             rows: 0,
             fetched: 0,
             counts: [0; 4],

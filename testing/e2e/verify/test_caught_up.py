@@ -113,6 +113,44 @@ class CaughtUp(ReplicateTest):
             self.paste("Verify", printed, "--recheck 0s")
             self.assertNotIn("TABLE_STALE", self.shell("highwater doctor || true"))
 
+    def test_a_copy_that_lacks_changes_is_repaired_or_fails_the_command(self) -> None:
+        for mode, exit_code in (("mirror", 0), ("history", 1)):
+            source, target = Schema.create("mysql"), Schema.create("mysql")
+            source.run("""CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1), (2);
+                CREATE TABLE c (id int PRIMARY KEY, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
+                INSERT INTO c VALUES (1, 1), (2, 2)""")
+            # Without the column, the sink cannot repeat the foreign key's action.
+            self.start(source, target, f"--set column.exclude.list={source.name}.c.p --sink-set write.mode={mode}")
+            source.run("DELETE FROM p WHERE id = 1")
+            printed = self.replicate(source, target, exit_code=exit_code)
+            self.assertIn(f"the copy of {source.table('c')} is stale", printed)
+            if exit_code:
+                self.shell(re.findall("highwater snapshot .*", printed)[-1] + " --wait")
+            else:
+                self.assertEqual(target.run("SELECT id FROM c"), "2")
+            self.assertNotIn("is stale", self.replicate(source, target))
+
+    def test_a_busy_source_is_not_refused(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        command = [str(binary()), "replicate", source.url(), target.url(), "--until-caught-up"]
+        # The connector's checks of the source wait for this lock until their statement times out.
+        with subprocess.Popen(source.client(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+            assert client.stdout
+            print("BEGIN; LOCK pg_catalog.pg_publication; SELECT 1;", file=client.stdin, flush=True)
+            client.stdout.readline()
+            child = self.enterContext(
+                subprocess.Popen(
+                    command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+                )
+            )
+            self.addCleanup(child.kill)
+            assert child.stdout
+            self.assertIn("the source is busy", child.stdout.readline())
+        printed = child.communicate(timeout=TIMEOUT)[0]
+        self.assertEqual(child.returncode, 0, printed)
+        self.assertEqual(target.run("SELECT count(*) FROM orders"), "2")
+        self.paste("Remove", printed)
+
     def proxy(self, request_line: str, status: int, answer: object) -> str:
         """Starts a proxy that gives its own answer to matching requests. Returns the flag that selects it."""
         upstream = f"http://{self.server.http}"
@@ -150,6 +188,15 @@ class CaughtUp(ReplicateTest):
             source.run("INSERT INTO orders (id) VALUES (3)")
             self.assertIn("no barriers", self.replicate(source, target, f"--until-caught-up {url}"))
             self.paste("Verify", printed, "--recheck 0s")
+
+    def test_a_silent_source_is_not_refused(self) -> None:
+        finding = {"code": "SOURCE_SILENT", "severity": "error", "what": "the source did not respond"}
+        url = self.proxy("PUT /connector-plugins/(?!SqlSink).*/validate", 200, {"highwater": {"findings": [finding]}})
+        source, target = self.pair("mysql", "postgres")
+        printed = self.replicate(source, target, f"--until-caught-up {url}")
+        self.assertIn("the source is busy", printed)
+        self.paste("Verify", printed, "--recheck 0s")
+        self.shell(f"highwater connector delete {source.name}-sink && highwater connector delete {source.name}")
 
     def test_snapshot_wait_fails_if_the_task_never_runs_the_request(self) -> None:
         source, target = self.pair("postgres", "postgres")

@@ -207,6 +207,10 @@ class Cutover(CutoverTest):
             ],
         )
         self.assertEqual(self.notes(source, target, "--tables base --strict"), [])
+        # The values of any other column are a part of the rows.
+        source.run("ALTER TABLE base ADD n int")
+        printed = self.command("verify", source, target, "--recheck 0s --tables base", 1)
+        self.assertIn("public.base lacks the column n", printed)
 
     def test_verify_leaves_out_what_the_pipeline_hides(self) -> None:
         for engine in ("postgres", "mysql"):
@@ -303,8 +307,9 @@ class Long(CutoverTest):
         printed = self.shell(f"export PGPASSWORD={PASSWORD}; {applying}", 1)
         self.assertNotIn("still the live database", printed)
         self.assertEqual(self.sink_state(source), "STOPPED")
-        [removal] = re.findall(r"^    (highwater connector delete .*)", printed, re.MULTILINE)
-        self.shell(removal)
+        [removal] = re.findall(r"^    (highwater .*)", printed, re.MULTILINE)
+        self.shell(f"export PGPASSWORD={PASSWORD}; {removal}")
+        self.assert_removed(source)
         self.assertEqual(target.run("SELECT array_agg(id ORDER BY id) FROM orders"), "{2,100}")
 
     def test_the_first_copy_has_an_estimate(self) -> None:

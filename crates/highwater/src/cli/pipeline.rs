@@ -6,7 +6,7 @@
 
 use highwater_connector::{name_pattern, qualified_name};
 use highwater_database::conversion::Rules;
-use highwater_verify::{Listed, Options, TableReport};
+use highwater_verify::{CopyOptions, Listed, TableReport};
 use serde_json::Value;
 
 use super::api::Api;
@@ -97,9 +97,10 @@ impl Pipeline {
         &self,
         api: &Api,
         tables: &[Listed],
-        options: &mut Options,
+        options: &mut CopyOptions,
     ) -> Result<(), CliError> {
-        options.table_format = options.table_format.take().or(table_format(&self.sink.config));
+        options.base.table_format =
+            options.base.table_format.take().or(table_format(&self.sink.config));
         options.rules = Rules::read(|key| self.sink.config[key].as_str());
         let described = api.get(&own_path(&self.source.name, "/tables")).await?;
         for entry in items(&described["tables"]) {
@@ -111,7 +112,7 @@ impl Pipeline {
             // A partition may be compared as a part of its partitioned table.
             for name in table.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])) {
                 let columns = hidden.iter().map(|column| format!("{name}.{}", plain(column)));
-                options.ignored_columns.extend(columns);
+                options.base.ignored_columns.extend(columns);
             }
         }
         let prefix = format!("{}:", self.trail());
@@ -119,7 +120,7 @@ impl Pipeline {
             let items = self.sink.list(key).map(|item| item.strip_prefix(&prefix).unwrap_or(item));
             items.filter(|field| !field.contains(':')).map(str::to_owned).collect::<Vec<_>>()
         };
-        options.ignored_columns.extend(fields("field.exclude.list"));
+        options.base.ignored_columns.extend(fields("field.exclude.list"));
         options.only_columns = fields("field.include.list");
         Ok(())
     }

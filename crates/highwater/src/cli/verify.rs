@@ -4,7 +4,8 @@ use axum::http::Method;
 use highwater_connector::UrlForm;
 use highwater_database::conversion::Rules;
 use highwater_verify::{
-    Cause, Database, Difference, DifferenceKind, Engine, Listed, Note, Options, Scope, TableReport,
+    Cause, CopyOptions, Database, Difference, DifferenceKind, Engine, Listed, Note, Options, Scope,
+    TableReport,
 };
 use serde_json::{Map, Value, json};
 
@@ -16,6 +17,7 @@ use super::capture::plan::{table_lists, url_form};
 use super::connector::configs::patched;
 use super::connector::outcome::failure;
 use super::connector::status::{RESTARTING, telling};
+use super::cutover::marker::is_released;
 use super::endpoint::{Endpoint, selected};
 use super::pipeline::{Connector, Pipeline};
 use super::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
@@ -26,25 +28,25 @@ use crate::record_text::printable;
 use crate::server::plugins::plugins;
 use crate::units::grouped;
 
+pub(super) const DIFFERENT: &str = "VERIFY_DIFFERENT";
 const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
 
 /// Maximum width of a key column's value in text output. Longer values are truncated.
 const MAX_VALUE_WIDTH: usize = 100;
 
 pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), CliError> {
-    let mut options = Options {
+    let mut options = CopyOptions::from(Options {
         chunk_rows: arguments.chunk_rows.into(),
         recheck: arguments.recheck,
         statement_timeout: arguments.statement_timeout,
         max_keys: arguments.max_keys as usize,
         table_format: arguments.table_format.clone(),
         ignored_columns: arguments.ignore_columns.clone(),
-        ..Options::default()
-    };
+    });
     let is_known = |rest: &str| {
         ["db}", "schema}", "table}"].iter().any(|it| rest.starts_with(&format!("source.{it}")))
     };
-    if options.table_format.iter().any(|format| !format.split("${").skip(1).all(is_known)) {
+    if options.base.table_format.iter().any(|format| !format.split("${").skip(1).all(is_known)) {
         return Err(CliError::usage(
             "--table-format can contain only ${source.db}, ${source.schema} and ${source.table}",
         )
@@ -59,8 +61,8 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     let named = source.tables(&arguments.tables);
     let mut endpoints = [source, target];
     let [source, target] = &mut endpoints;
-    let mut source = source.connect(options.statement_timeout).await?;
-    let mut target = target.connect(options.statement_timeout).await?;
+    let mut source = source.connect(options.base.statement_timeout).await?;
+    let mut target = target.connect(options.base.statement_timeout).await?;
     let form = url_form(&arguments.urls.source, plugins)?;
     let tables = tables(&mut source, form, &named).await?;
     for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
@@ -79,16 +81,19 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         },
         None => None,
     };
-    options.table_format = options.table_format.or(url_format.filter(|_| pipeline.is_none()));
+    options.base.table_format =
+        options.base.table_format.or(url_format.filter(|_| pipeline.is_none()));
     let stored = pipeline.as_ref().map_or(&Value::Null, |pipeline| &pipeline.sink.config);
     options.rules = Rules::read(|key| given.get(key).unwrap_or(&stored[key]).as_str());
-    let names = target.target_names(&source, options.table_format.as_deref()).await?;
+    let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
     let is_shared = source.server == target.server
         && (source.engine == Engine::MySql || source.name == target.name);
     if let Some(table) = tables.iter().find(|it| is_shared && names.of(&it.name) == it.name) {
         let what = format!("both URLs lead to the same table {}", safe(&table.name));
         return Err(CliError::usage(what).remedy("correct the target URL, or add --table-format"));
     }
+    let sink = pipeline.as_ref().map(|pipeline| pipeline.sink.name.as_str());
+    let is_live = !sinks.is_empty() && is_released(&mut target, &source.name, sink).await;
     drop((source, target));
     let scope = Scope { tables: &tables, names: &names, is_whole: named.is_empty() };
     let verdict = Verdict::of(endpoints.each_mut(), scope, &options).await?;
@@ -99,7 +104,13 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     // A reader that has gone away must not turn a difference into exit code 0.
     match printed.map_err(CliError::from) {
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
-        _ => verdict.outcome(pipeline.as_ref(), &all, arguments.strict),
+        _ => match verdict.outcome(pipeline.as_ref(), &all, arguments.strict) {
+            Err(error) if is_live && error.code == DIFFERENT => Err(error.remedy(
+                "the target has been cut over, so the rows that applications wrote to it differ from the \
+                 source. Correct any other difference in the target; a snapshot would delete those rows",
+            )),
+            outcome => outcome,
+        },
     }
 }
 
@@ -134,17 +145,19 @@ impl Verdict {
     pub(super) async fn of(
         [source, target]: [&mut Endpoint; 2],
         scope: Scope<'_>,
-        options: &Options,
+        options: &CopyOptions,
     ) -> Result<Self, CliError> {
-        let timeout = options.statement_timeout;
+        let timeout = options.base.statement_timeout;
         let mut progress = output::Progress::new();
         let mut say = |text: &str| progress.say(&output::cut(safe(text), 70));
         let databases = [source.connect(timeout).await?, target.connect(timeout).await?];
-        let reports = highwater_verify::compare(databases, scope.tables, options, &mut say).await?;
+        let reports =
+            highwater_verify::compare_copy(databases, scope.tables, options, &mut say).await?;
         say("comparing indexes, sequences and large objects");
         let (mut source, mut target) =
             (source.connect(timeout).await?, target.connect(timeout).await?);
-        let notes = highwater_verify::notes(&mut source, &mut target, scope, &reports).await?;
+        let notes =
+            highwater_verify::notes(&mut source, &mut target, scope, options, &reports).await?;
         Ok(Self { reports, notes })
     }
 
@@ -171,7 +184,7 @@ impl Verdict {
                 Some(pipeline) => safe(pipeline.advice(tables, &different)),
                 None => general_advice(&different),
             };
-            return Err(CliError::unchanged(Exit::Failed, "VERIFY_DIFFERENT", what).remedy(advice));
+            return Err(CliError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));
         }
         completeness(&self.reports)?;
         if is_strict && !self.notes.is_empty() {

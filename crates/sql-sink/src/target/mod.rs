@@ -4,6 +4,7 @@ mod checkpoint;
 mod cleanup;
 mod constraints;
 mod copy_state;
+mod cutover;
 mod foreign_keys;
 mod mappings;
 mod mysql;

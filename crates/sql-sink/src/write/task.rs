@@ -219,6 +219,7 @@ impl SinkTask for SqlSinkTask {
             Some(target) => target,
             None => Target::connect(&self.settings).await?,
         };
+        target.refuse_live_target().await?;
         let checkpoints = self.resume(&*context, &mut target, partitions).await?;
         let states =
             checkpoints.iter().map(|(at, it)| (at.clone(), PartitionState::new(it))).collect();

@@ -31,6 +31,16 @@ impl Index {
             && self.method == wanted.method
             && (!is_same_engine || self.expressions == wanted.expressions)
     }
+
+    /// Returns true if this index is the translation of `wanted` for another engine, which may index
+    /// a hash or a prefix in place of a long column.
+    fn translates(&self, wanted: &Self) -> bool {
+        let mut parts = self.columns.iter().zip(&wanted.columns);
+        self.name.ends_with(&wanted.name)
+            && self.is_unique == wanted.is_unique
+            && self.columns.len() == wanted.columns.len()
+            && parts.all(|(own, column)| own.is_empty() || own == column)
+    }
 }
 
 impl Database {
@@ -87,6 +97,7 @@ pub(super) async fn missing(
             let mut ignored = report.ignored_columns.iter();
             if ignored.any(|column| index.columns.contains(&column.to_lowercase()))
                 || existing.iter().any(|copy| copy.covers(&index, is_same_engine))
+                || !is_same_engine && existing.iter().any(|copy| copy.translates(&index))
             {
                 continue;
             }

@@ -13,7 +13,9 @@ pub use foreign_keys::ForeignKey;
 pub use large_objects::{LargeObject, LargeObjectPage, LargeObjectSelection};
 
 use crate::catalog::text;
-use crate::{Cause, Database, Engine, Error, Listed, TableName, TableReport, TargetNames};
+use crate::{
+    Cause, CopyOptions, Database, Engine, Error, Listed, TableName, TableReport, TargetNames,
+};
 
 /// Lists each table that inherits from another one without being a partition, and its parent.
 const INHERITANCE: &str = "\
@@ -25,7 +27,7 @@ const INHERITANCE: &str = "\
 /// The kind of object that a [`Note`] is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoteKind {
-    /// A generated column.
+    /// A column that the target lacks.
     Column,
     /// A partitioned table, or a table from which another one inherits.
     Parent,
@@ -75,12 +77,10 @@ pub async fn notes(
     source: &mut Database,
     target: &mut Database,
     scope: Scope<'_>,
+    options: &CopyOptions,
     reports: &[TableReport],
 ) -> Result<Vec<Note>, Error> {
-    let columns = reports.iter().flat_map(|report| {
-        let lacks = |name| format!("{} lacks the generated column {name}", report.target);
-        report.missing_generated_columns.iter().map(lacks)
-    });
+    let columns = reports.iter().flat_map(|report| missing_columns(report, options));
     let gaps = counter_gaps(source, target, scope).await;
     let checks = [
         (NoteKind::Column, Ok(columns.collect())),
@@ -99,6 +99,18 @@ pub async fn notes(
         notes.extend(sentences.into_iter().map(|what| Note { kind, what }));
     }
     Ok(notes)
+}
+
+/// Describes the source's columns that a target table lacks, unless `options` leaves them out.
+fn missing_columns(report: &TableReport, options: &CopyOptions) -> Vec<String> {
+    let TableReport { source, target, .. } = report;
+    let stored =
+        report.missing_columns.iter().map(|name| format!("{target} lacks the column {name}"));
+    // A comparison ignores a column only on request, or if it is generated and missing.
+    let generated = report.ignored_columns.iter().filter(|name| !options.ignores(source, name));
+    stored
+        .chain(generated.map(|name| format!("{target} lacks the generated column {name}")))
+        .collect()
 }
 
 /// Returns a message for each partitioned or inherited parent table of the source that does not

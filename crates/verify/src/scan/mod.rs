@@ -58,16 +58,30 @@ pub struct Options {
     pub table_format: Option<String>,
     /// Columns to leave out, as `COLUMN`, `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN`.
     pub ignored_columns: Vec<String>,
+}
+
+/// The settings of a comparison with a copy that a SQL sink has filtered or converted.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// The settings that apply to any comparison.
+    pub base: Options,
     /// The names of the only columns to compare. Empty means all columns.
     pub only_columns: Vec<String>,
-    /// The sink's conversion rules.
+    /// The sink's conversion rules, which are applied to the source's values.
     pub rules: Rules,
 }
 
-impl Options {
+impl From<Options> for CopyOptions {
+    fn from(base: Options) -> Self {
+        Self { base, ..Self::default() }
+    }
+}
+
+impl CopyOptions {
     /// Returns true if a column of a source table is left out of the comparison.
     pub fn ignores(&self, table: &TableName, column: &str) -> bool {
-        self.ignored_columns.iter().any(|ignored| table.is_column(column, ignored))
+        self.base.ignored_columns.iter().any(|ignored| table.is_column(column, ignored))
             || !self.only_columns.is_empty() && self.only_columns.iter().all(|only| only != column)
     }
 }
@@ -81,8 +95,6 @@ impl Default for Options {
             max_keys: 20,
             table_format: None,
             ignored_columns: Vec::new(),
-            only_columns: Vec::new(),
-            rules: Rules::default(),
         }
     }
 }
@@ -93,12 +105,25 @@ impl Default for Options {
 /// # Errors
 /// If a connection breaks. The failure of a statement is part of its table's report.
 pub async fn compare(
-    mut databases: [Database; 2],
+    databases: [Database; 2],
     tables: &[Listed],
     options: &Options,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<TableReport>, Error> {
-    let [source, target] = &mut databases;
+    compare_copy(databases, tables, &options.clone().into(), progress).await
+}
+
+/// Compares tables as [`compare`] does, and applies a sink's column list and conversion rules.
+///
+/// # Errors
+/// If a connection breaks. The failure of a statement is part of its table's report.
+pub async fn compare_copy(
+    mut databases: [Database; 2],
+    tables: &[Listed],
+    copy_options: &CopyOptions,
+    progress: &mut dyn FnMut(&str),
+) -> Result<Vec<TableReport>, Error> {
+    let ([source, target], options) = (&mut databases, &copy_options.base);
     let names = target.target_names(source, options.table_format.as_deref()).await?;
     let subjects = partitions::subjects(target, &names, tables).await?;
     let reports = subjects
@@ -106,7 +131,8 @@ pub async fn compare(
         .map(|subject| TableReport::new(subject.name.clone(), names.of(&subject.name)))
         .collect();
     let (began, open) = (Instant::now(), BTreeMap::new());
-    let mut run = Comparison { databases, options, progress, began, subjects, reports, open };
+    let mut run =
+        Comparison { databases, options, copy_options, progress, began, subjects, reports, open };
     for at in 0..run.reports.len() {
         let scanned = run.scan(at).await;
         run.record(at, scanned)?;
@@ -129,6 +155,7 @@ struct Open {
 struct Comparison<'a> {
     databases: [Database; 2],
     options: &'a Options,
+    copy_options: &'a CopyOptions,
     progress: &'a mut dyn FnMut(&str),
     began: Instant,
     /// The source table for each entry of `reports`, at the same index.
@@ -159,7 +186,7 @@ impl Comparison<'_> {
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
         let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
         let name = &report.source;
-        let options = self.options;
+        let options = self.copy_options;
         let is_ignored = |column: &str| options.ignores(name, column);
         loop {
             let own = source.describe(name).await?;
@@ -187,7 +214,6 @@ impl Comparison<'_> {
         };
         self.reports[at].missing_columns.clone_from(&pair.missing_columns);
         self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
-        self.reports[at].missing_generated_columns.clone_from(&pair.missing_generated_columns);
         if let Some(sql) = pair.sides[1].null_key()
             && !self.databases[1].rows(&sql).await?.is_empty()
         {

@@ -49,3 +49,6 @@ class Commands(PipelineTest):
         target.run('DROP TABLE "SHOP"."ORDERS"')
         self.assertIn("was dropped in the target", self.run_command(*command))
         self.assertEqual(copied(), expected("last"))
+        target.run('TRUNCATE "SHOP"."ORDERS"')
+        self.assertIn("is empty", self.run_command(*command))
+        self.assertEqual(copied(), expected("last"))

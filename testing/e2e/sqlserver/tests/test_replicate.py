@@ -31,6 +31,19 @@ class Replicate(SourceTest):
         self.assertIn("was dropped in the target", self.replicate(target))
         self.assertEqual(target.run("SELECT id FROM dbo.t ORDER BY 1").split(), ["2", "3"])
 
+    def test_an_emptied_or_replaced_copy_is_refilled(self):
+        self.table("empty", "id int PRIMARY KEY", "(1)")
+        self.sql("DELETE empty")
+        target = Schema.create("postgres")
+        self.assertNotIn("again", self.replicate(target))
+        for damage in (
+            "TRUNCATE dbo.t",
+            "DROP TABLE dbo.t; CREATE TABLE dbo.t (id int PRIMARY KEY, note text); INSERT INTO dbo.t VALUES (9)",
+        ):
+            target.run(damage)
+            self.replicate(target)
+            self.assertEqual(target.run("SELECT id FROM dbo.t ORDER BY 1").split(), ["1", "2"])
+
     def test_only_filled_tables_that_the_sink_may_write_are_an_obstacle(self):
         target = Schema.create("mysql")
         target.run("CREATE TABLE mine (id int PRIMARY KEY); INSERT INTO mine VALUES (9)")

@@ -28,6 +28,13 @@ pub(crate) struct CutoverArguments {
     /// Refuse the cut-over if highwater verify has a note, such as a missing index.
     #[arg(long, conflicts_with = "finish")]
     pub(crate) strict: bool,
+    /// Cut over even if the target rejects a trigger or a foreign key.
+    #[arg(long, conflicts_with_all = ["finish", "strict"])]
+    pub(crate) accept_rejected: bool,
+    /// After a cut-over, apply the rows that have changed in the source since, and stop the sink
+    /// again. They overwrite the target's rows with the same keys.
+    #[arg(long, conflicts_with = "finish")]
+    pub(crate) apply_changes: bool,
     /// The limit on each statement, from 1s to 24h.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = statement_timeout)]
     pub(crate) statement_timeout: Duration,

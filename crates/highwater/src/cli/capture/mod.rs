@@ -24,6 +24,9 @@ use crate::server::{self, Plugins};
 use crate::settings::ServerFlags;
 use plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
 
+/// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
+const LOCK_TIMEOUT: &str = "(SQLSTATE 55P03)";
+
 /// Error codes with which the database checks report that a requested table cannot be captured.
 const TABLE_CODES: [&str; 6] = [
     "MYSQL_TABLE_MISSING",
@@ -219,7 +222,11 @@ pub(super) async fn checked_config(
             checked => checked?.unwrap_or_default(),
         };
         // The source accepted the login, but locks or load delay the checks. The task repeats them.
-        if findings.extract_if(.., |finding| finding["code"] == "SOURCE_SILENT").count() > 0 {
+        let is_busy = |finding: &mut Value| {
+            finding["code"] == "SOURCE_SILENT"
+                || output::plain(&finding["what"]).contains(LOCK_TIMEOUT)
+        };
+        if findings.extract_if(.., is_busy).count() > 0 {
             output::note("warning  the source is busy; the connector checks it when it starts");
         }
         // A running connector only warns of these, but a mistyped list would stop capturing tables.

@@ -4,7 +4,7 @@
 use highwater_verify::Engine;
 use serde_json::Value;
 
-use super::marker::Marker;
+use super::marker::{Marker, Phase};
 use super::{Cutover, STILL_REPLICATING, large_objects};
 use crate::cli::api::{Api, segment};
 use crate::cli::capture::{RETRY, url_flag};
@@ -86,35 +86,76 @@ impl Cutover<'_> {
         ))
     }
 
-    /// Fails if the source has changed since the cut-over stopped the sink.
+    /// Fails if a captured table or a large object has changed in the source since the cut-over.
     pub(super) async fn refuse_later_changes(
         &mut self,
         pipeline: &Pipeline,
         marker: &Marker,
     ) -> Result<(), CliError> {
-        let mut subject = first_change(self.api, pipeline, marker.offset).await?;
-        if let (None, Some(copied)) = (&subject, &marker.large_objects) {
-            let current = large_objects::fingerprint(&mut self.connect_source().await?).await?;
-            subject = (current != *copied).then(|| "a large object".to_owned());
+        self.refuse_later_records(pipeline, marker).await?;
+        if let Some(copied) = &marker.large_objects
+            && large_objects::fingerprint(&mut self.connect_source().await?).await? != *copied
+        {
+            return Err(self.changed_later(pipeline, marker, "a large object"));
         }
-        let Some(subject) = subject else { return Ok(()) };
+        Ok(())
+    }
+
+    /// Fails if a captured table has changed in the source since the cut-over.
+    pub(super) async fn refuse_later_records(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+    ) -> Result<(), CliError> {
+        // A barrier would wait for as long as the source is unavailable.
+        if let Err(error) = self.connect_source().await {
+            let remedy = format!(
+                "{}. If the source no longer exists, delete the connectors instead:\n    {}",
+                error.remedy,
+                self.deletion(marker, "")
+            );
+            return Err(error.remedy(remedy));
+        }
+        match first_change(self.api, pipeline, marker.offset).await? {
+            Some(subject) => Err(self.changed_later(pipeline, marker, &subject)),
+            None => Ok(()),
+        }
+    }
+
+    fn changed_later(&self, pipeline: &Pipeline, marker: &Marker, subject: &str) -> CliError {
+        let lacks = if marker.phase == Phase::Reopened { "may lack" } else { "lacks" };
         let what = format!(
-            "{subject} has changed in the source since the cut-over, and the target lacks that change"
+            "{subject} has changed in the source since the cut-over, and the target {lacks} that change"
         );
-        let [source, sink, trail] =
-            [&marker.connector, &marker.sink, &marker.trail].map(|name| shell_word(name));
-        let at = url_flag(self.api);
         let remedy = format!(
-            "find the application that still uses the source, and run one of these lines\n    \
-             highwater topic read {trail} --offset {}{at}  # lists the changes\n    \
-             highwater connector resume {sink}{at} && {}  # applies them, over any newer rows of the target\n    \
-             highwater connector delete {sink}{at} && highwater connector delete {source} --drop-slot{at}  # discards them",
-            marker.offset,
+            "find the application that still uses the source, and run one of these lines\n    {}\n    \
+             {} --apply-changes  # applies them, over any newer rows of the target\n    {}",
+            self.listing(marker),
             self.command(pipeline),
+            self.discarding(marker),
         );
-        Err(CliError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
+        CliError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
             .kept("the pipeline, whose sink stays stopped")
-            .remedy(remedy))
+            .remedy(remedy)
+    }
+
+    /// Returns the command line that prints the source's changes since the cut-over.
+    pub(super) fn listing(&self, marker: &Marker) -> String {
+        let (trail, at) = (shell_word(&marker.trail), url_flag(self.api));
+        format!("highwater topic read {trail} --offset {}{at}  # lists the changes", marker.offset)
+    }
+
+    /// Returns the command line that removes the pipeline, whatever has changed in the source.
+    pub(super) fn discarding(&self, marker: &Marker) -> String {
+        self.deletion(marker, " --drop-slot") + "  # discards them"
+    }
+
+    fn deletion(&self, marker: &Marker, source_flags: &str) -> String {
+        let [source, sink] = [&marker.connector, &marker.sink].map(|name| shell_word(name));
+        let at = url_flag(self.api);
+        format!(
+            "highwater connector delete {sink}{at} && highwater connector delete {source}{source_flags}{at}"
+        )
     }
 
     /// Returns SQL statements that stop applications from writing to the source database. The

@@ -65,7 +65,7 @@ impl Cutover<'_> {
         let is_done = |marker: &Marker| {
             is_stopped
                 && marker.sink == *sink
-                && matches!(marker.phase, Phase::Done | Phase::Removing)
+                && matches!(marker.phase, Phase::Reopened | Phase::Done | Phase::Removing)
         };
         let Some(mut marker) = markers.into_iter().find(is_done) else {
             let what = format!("pipeline {} has not been cut over", pipeline.source.name);

@@ -74,7 +74,7 @@ pub(super) async fn copy(
                 if !may_replace {
                     return Err(refused(
                         &format!(
-                            "the target has another large object {oid}, which may belong to another pipeline or table"
+                            "the target has another large object {oid}, which may belong to an application, or to another pipeline or table"
                         ),
                         format!("if it is not needed, run SELECT lo_unlink({oid}) in the target"),
                     ));

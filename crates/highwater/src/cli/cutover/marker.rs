@@ -9,10 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::refused;
 use crate::cli::endpoint::Endpoint;
 use crate::error::CliError;
-use crate::output::shell_word;
 
 /// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
-/// cut-over's progress. The sink ignores this row.
+/// cut-over's progress. The sink reads the phase there, and refuses to write to a live target.
 const ROW: &str = "'=cutover'";
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +26,11 @@ pub(super) enum Phase {
     /// The sink is permanently stopped. Schema objects that would interfere with the sink's writes
     /// may not exist in the target database yet.
     Stopped,
+    /// `--apply-changes` lets the sink write to a target that applications may be using.
+    Applying,
+    /// The sink was resumed after a cut-over, and is stopped again. The target has not been verified
+    /// since.
+    Reopened,
     /// The cut-over is complete, and applications may use the target database.
     Done,
     /// `--finish` has found the source unchanged, and is removing the pipeline.
@@ -93,10 +97,7 @@ impl Marker {
     pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CliError> {
         let mut reader = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
         if Self::read_all(&mut reader).await?.iter().any(|marker| marker.sink == sink) {
-            let sql = format!(
-                "DELETE FROM highwater_tables WHERE target_table = {ROW} AND connector = {}",
-                target.engine.literal(sink)
-            );
+            let sql = deletion(target.engine, sink);
             target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
         }
         Ok(())
@@ -116,8 +117,31 @@ pub(crate) async fn refuse_resumption(target: &mut Database, sink: &str) -> Resu
         ),
         format!(
             "to remove the pipeline, run highwater cutover with --finish; to let the source overwrite the \
-             target again, run highwater connector resume {}",
-            shell_word(sink)
+             target again, run this SQL in the target, and then this command again\n    {};",
+            deletion(target.engine, sink)
         ),
     ))
+}
+
+/// Returns the SQL statement that deletes a sink's marker.
+fn deletion(engine: Engine, sink: &str) -> String {
+    let sink = engine.literal(sink);
+    format!("DELETE FROM highwater_tables WHERE target_table = {ROW} AND connector = {sink}")
+}
+
+/// Returns true if a cut-over from the database `source` has released `target` to applications. If
+/// `sink` is given, only a cut-over of that connector counts.
+pub(crate) async fn is_released(target: &mut Database, source: &str, sink: Option<&str>) -> bool {
+    let is_wanted = |marker: &Marker| {
+        marker.phase > Phase::Verified
+            && marker.database == source
+            && sink.is_none_or(|sink| marker.sink == sink)
+    };
+    Marker::read_all(target).await.is_ok_and(|markers| markers.iter().any(is_wanted))
+}
+
+/// Removes the record of an earlier pipeline's cut-over, before a new sink takes that pipeline's name.
+pub(crate) async fn forget(target: &Endpoint, sink: &str) {
+    // If a record remains, the sink stops with an error that says how to delete it.
+    let _ = Marker::remove(target, sink).await;
 }

@@ -4,11 +4,15 @@
 //! The `steps` module prepares and checks the target database. `changes` detects writes to the
 //! source database. `marker` stores the progress in the target, so that an interrupted cut-over can
 //! be resumed. `finish` removes the pipeline.
+//! `live_target` repeats a cut-over without harm to the applications' data. `rejected` handles the
+//! definitions that the target does not accept.
 
 mod changes;
 mod finish;
 mod large_objects;
+mod live_target;
 pub(super) mod marker;
+mod rejected;
 mod steps;
 
 use std::cell::Cell;
@@ -93,15 +97,20 @@ impl Cutover<'_> {
         let pipeline = self.choose(&pipelines)?;
         let marker = markers.into_iter().find(|marker| marker.sink == pipeline.sink.name);
         let is_stopped = self.is_sink_stopped(pipeline).await?;
-        let was_live = marker.as_ref().is_some_and(Marker::is_final);
-        let marker = match marker.filter(|marker| is_stopped && marker.phase <= Phase::Done) {
-            Some(marker) => marker,
-            None => match self.prepare(pipeline, was_live).await {
-                Err(error) if was_live && error.code == "VERIFY_DIFFERENT" => {
-                    return Err(self.protect_live_target(pipeline, error).await?);
-                }
-                prepared => prepared?,
-            },
+        let marker = match marker {
+            Some(marker) if is_stopped && marker.phase == Phase::Removing => {
+                let what = format!("the removal of pipeline {} has begun", pipeline.source.name);
+                return Err(refused(&what, format!("run {} --finish", self.command(pipeline))));
+            }
+            Some(marker) if marker.is_final() => {
+                Box::pin(self.repeat(pipeline, marker, is_stopped)).await?
+            }
+            _ if self.arguments.apply_changes => {
+                let what = format!("pipeline {} has not been cut over", pipeline.source.name);
+                return Err(refused(&what, "omit --apply-changes"));
+            }
+            Some(marker) if is_stopped && marker.phase == Phase::Verified => marker,
+            _ => Box::pin(self.prepare(pipeline)).await?,
         };
         self.switch(pipeline, marker).await?;
         for other in pipelines.iter().filter(|other| other.sink.name != pipeline.sink.name) {
@@ -146,26 +155,9 @@ impl Cutover<'_> {
         ))
     }
 
-    /// Stops a sink that was resumed after an earlier cut-over, and returns `error` with a
-    /// different remedy.
-    ///
-    /// The original remedy is a new snapshot, which would delete the rows that applications have
-    /// written to the target database.
-    async fn protect_live_target(
-        &self,
-        pipeline: &Pipeline,
-        error: CliError,
-    ) -> Result<CliError, CliError> {
-        self.stop_sink(pipeline).await?;
-        let [source, sink] = [&pipeline.source.name, &pipeline.sink.name].map(|it| shell_word(it));
-        let at = capture::url_flag(self.api);
-        Ok(error.kept("the target, which has the source's changes; the sink is stopped").remedy(
-            format!(
-                "rows that applications wrote to the target since the earlier cut-over differ from the source. \
-                 To keep them, remove the pipeline:\n    \
-                 highwater connector delete {sink}{at} && highwater connector delete {source} --drop-slot{at}"
-            ),
-        ))
+    async fn resume_sink(&self, pipeline: &Pipeline) -> Result<(), CliError> {
+        let path = path(&pipeline.sink.name, "/resume");
+        through_outage(async || self.api.call(Method::PUT, &path, None).await).await.map(drop)
     }
 
     /// Stops the sink, and waits until its tasks have ended.
@@ -178,11 +170,8 @@ impl Cutover<'_> {
         Ok(())
     }
 
-    /// Waits for the target database to catch up, and then prepares and verifies it. The sink keeps
-    /// running.
-    ///
-    /// `was_live` is true if an earlier cut-over already allowed applications to use the target.
-    async fn prepare(&mut self, pipeline: &Pipeline, was_live: bool) -> Result<Marker, CliError> {
+    /// Waits for the target to catch up, and prepares and verifies it while the sink runs.
+    async fn prepare(&mut self, pipeline: &Pipeline) -> Result<Marker, CliError> {
         let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
         if let mode @ ("history" | "soft_delete") = sink.setting("write.mode").as_str() {
             let what = format!(
@@ -195,8 +184,8 @@ impl Cutover<'_> {
             ));
         }
         self.connect_source().await?;
-        // Any other marker beside a running sink is from a cut-over that was abandoned.
-        if !was_live && !self.is_sink_stopped(pipeline).await? {
+        // A marker beside a running sink is from a cut-over that did not stop the sink.
+        if !self.is_sink_stopped(pipeline).await? {
             Marker::remove(&self.target, &sink.name).await?;
         }
         let copies = Copies::new(&mut self.target, &source.config, &sink.config);
@@ -210,25 +199,21 @@ impl Cutover<'_> {
         };
         progress.end();
         self.say("barrier", "the target has caught up")?;
-        let prepared = self.run_steps(pipeline, offset).await;
-        // A change of the source explains most failures of a step, so it is reported instead.
-        let large_objects = match prepared {
-            Ok(fingerprint) => fingerprint,
-            Err(error) => {
-                let changed = self.refuse_changes(pipeline, offset).await.err();
-                let error = changed.filter(|own| own.code == changes::CHANGED).unwrap_or(error);
-                return Err(error.kept(STILL_REPLICATING));
-            }
-        };
-        let marker = Marker {
+        let mut marker = Marker {
             phase: Phase::Verified,
             sink: sink.name.clone(),
             connector: source.name.clone(),
             database: self.source.part("dbname").to_owned(),
             trail: pipeline.trail(),
             offset,
-            large_objects,
+            large_objects: None,
         };
+        if let Err(error) = self.run_steps(pipeline, &mut marker).await {
+            // A change of the source explains most failures of a step, so it is reported instead.
+            let changed = self.refuse_changes(pipeline, offset).await.err();
+            let error = changed.filter(|own| own.code == changes::CHANGED).unwrap_or(error);
+            return Err(error.kept(STILL_REPLICATING));
+        }
         marker.store(&self.target).await?;
         Ok(marker)
     }
@@ -238,15 +223,12 @@ impl Cutover<'_> {
     ///
     /// Fails if the source database has changed since the target was verified.
     async fn switch(&mut self, pipeline: &Pipeline, mut marker: Marker) -> Result<(), CliError> {
-        let (api, sink) = (self.api, &pipeline.sink.name);
-        let request = async |verb| {
-            through_outage(async || api.call(Method::PUT, &path(sink, verb), None).await).await
-        };
+        let sink = &pipeline.sink.name;
         if marker.phase == Phase::Verified {
             self.stop_sink(pipeline).await?;
             match self.refuse_changes(pipeline, marker.offset).await {
                 Err(error) if error.code == changes::CHANGED => {
-                    request("/resume").await?;
+                    self.resume_sink(pipeline).await?;
                     Marker::remove(&self.target, sink).await?;
                     return Err(error);
                 }
@@ -257,16 +239,18 @@ impl Cutover<'_> {
         } else {
             self.refuse_later_changes(pipeline, &marker).await?;
         }
-        if marker.phase == Phase::Stopped {
-            self.connect_source().await?;
-            let rejected = self.finish_schema(pipeline, Stage::Cutover).await?;
+        if marker.phase < Phase::Done {
+            let kept = |error: CliError| {
+                error.kept("the sink, which is stopped; the cut-over is not complete")
+            };
+            self.connect_source().await.map_err(kept)?;
+            let rejected = self.finish_schema(pipeline, Stage::Cutover).await.map_err(kept)?;
+            self.refuse_rejected(&rejected).await.map_err(kept)?;
             if !rejected.is_empty() {
-                let what = format!("the target rejected {}", rejected.join(", "));
-                if self.arguments.strict {
-                    let remedy = format!("fix the cause in the warning above, then {RETRY}");
-                    return Err(refused(&what, remedy).kept("the sink, which is stopped"));
-                }
-                self.warn(&format!("{what}; create these before applications use the target"));
+                self.warn(&format!(
+                    "the target rejected {}; create these before applications use the target",
+                    rejected.join(", ")
+                ));
             }
             marker.phase = Phase::Done;
             marker.store(&self.target).await?;

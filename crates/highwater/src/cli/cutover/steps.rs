@@ -1,18 +1,22 @@
 //! The cut-over steps that run after the target database has caught up and before the sink is
 //! stopped. Each step is safe to repeat.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use highwater_database::WritableSession;
 use highwater_sql_sink::schema::Stage;
 use highwater_verify::{
-    Cause, CounterGap, Database, Engine, NoteKind, Options, Scope, TableName, counter_gaps,
+    Cause, CopyOptions, CounterGap, Database, Engine, NoteKind, Options, Scope, TableName,
+    counter_gaps,
 };
 
 use super::changes::indented;
+use super::marker::Marker;
+use super::rejected::is_essential;
 use super::{Cutover, REFUSED, large_objects, refused};
 use crate::cli::capture::RETRY;
+use crate::cli::capture::follow::print_new_warnings;
 use crate::cli::endpoint::selected;
 use crate::cli::pipeline::Pipeline;
 use crate::cli::replicate::schema::Schema;
@@ -32,15 +36,21 @@ struct Sessions {
 }
 
 impl Cutover<'_> {
-    /// Prepares and verifies the target database, which must already have all trail records before
-    /// `offset`. Returns a hash of the source's large objects if they were copied.
+    /// Prepares and verifies a target that has the trail's records before the marker's offset. Updates
+    /// the marker's hash of the source's large objects, but does not store the marker.
     pub(super) async fn run_steps(
         &mut self,
         pipeline: &Pipeline,
-        offset: u64,
-    ) -> Result<Option<String>, CliError> {
+        marker: &mut Marker,
+    ) -> Result<(), CliError> {
+        let (offset, is_live) = (marker.offset, marker.is_final());
         self.refuse_changes(pipeline, offset).await?;
-        self.finish_schema(pipeline, Stage::CaughtUp).await?;
+        // A live target gets the source's definitions only if its rows prove to be unchanged.
+        let mut rejected = if is_live {
+            Vec::new()
+        } else {
+            self.finish_schema(pipeline, Stage::CaughtUp).await?
+        };
         let timeout = self.arguments.statement_timeout;
         let mut sessions = Sessions {
             source: self.connect_source().await?,
@@ -49,10 +59,11 @@ impl Cutover<'_> {
         };
         let all = sessions.source.tables().await?;
         let tables = selected(&pipeline.source.config, &all)?;
-        let mut options =
+        let base =
             Options { recheck: Duration::ZERO, statement_timeout: timeout, ..Options::default() };
+        let mut options = CopyOptions::from(base);
         pipeline.configure(self.api, &all, &mut options).await?;
-        let format = options.table_format.as_deref();
+        let format = options.base.table_format.as_deref();
         let names = sessions.target.target_names(&sessions.source, format).await?;
         let is_postgres = sessions.source.engine == Engine::Postgres;
         let own = all.iter().map(|table| &table.name);
@@ -73,14 +84,16 @@ impl Cutover<'_> {
             && !large_objects::are_used_by(&mut sessions.target, &others).await?;
 
         self.set_counters(&mut sessions, scope).await?;
-        let fingerprint =
-            self.copy_large_objects(&mut sessions, scope, &options, owns_target).await?;
-        self.check_foreign_keys(&mut sessions.target, &copies).await?;
+        self.copy_large_objects(&mut sessions, scope, &options, marker, owns_target).await?;
+        self.check_foreign_keys(&mut sessions.target, &copies, is_live).await?;
         self.refresh_statistics(&mut sessions.writer, &copies).await?;
         drop(sessions);
         self.refuse_changes(pipeline, offset).await?;
-        self.verify(pipeline, scope, &options, fingerprint.is_some()).await?;
-        Ok(fingerprint)
+        self.verify(pipeline, scope, &options, marker.large_objects.is_some() && !is_live).await?;
+        self.warn_of_hidden_triggers(pipeline).await?;
+        // An object of another kind may depend on one that is created after the sink has stopped.
+        rejected.retain(|object| is_essential(object));
+        self.refuse_rejected(&rejected).await
     }
 
     /// Creates the schema objects that `highwater replicate` deferred until `stage`. Returns the
@@ -148,17 +161,26 @@ impl Cutover<'_> {
         &self,
         Sessions { source, target, writer }: &mut Sessions,
         scope: Scope<'_>,
-        options: &Options,
-        may_replace: bool,
-    ) -> Result<Option<String>, CliError> {
+        options: &CopyOptions,
+        marker: &mut Marker,
+        mut may_replace: bool,
+    ) -> Result<(), CliError> {
         if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
-            return Ok(None);
+            return Ok(());
+        }
+        if marker.is_final() {
+            let copied = marker.large_objects.as_ref();
+            if copied == Some(&large_objects::fingerprint(source).await?) {
+                return self.say("large objects", "unchanged in the source");
+            }
+            // Any object that differs may be one that an application has written.
+            may_replace &= copied == Some(&large_objects::fingerprint(target).await?);
         }
         let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
         let selection = source.select_large_objects(scope, is_hidden).await?;
         let total = selection.count;
         if total == 0 && !scope.is_whole {
-            return Ok(None);
+            return Ok(());
         }
         let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
             .await
@@ -170,8 +192,8 @@ impl Cutover<'_> {
             }
             copied => copied?,
         };
-        self.say("large objects", &format!("{} of {total} copied", copied.written))?;
-        Ok(Some(copied.fingerprint))
+        marker.large_objects = Some(copied.fingerprint);
+        self.say("large objects", &format!("{} of {total} copied", copied.written))
     }
 
     /// Searches the target database for rows that violate a foreign key. Such rows can exist
@@ -180,6 +202,7 @@ impl Cutover<'_> {
         &mut self,
         target: &mut Database,
         copies: &[TableName],
+        is_live: bool,
     ) -> Result<(), CliError> {
         let (keys, mut names, mut queries) =
             (target.foreign_keys(copies).await?, Vec::new(), Vec::new());
@@ -196,11 +219,15 @@ impl Cutover<'_> {
             }
         }
         if !names.is_empty() {
+            let repair = if is_live {
+                "Correct them there"
+            } else {
+                "Correct them in the source, or copy both tables again with highwater snapshot if the source is right"
+            };
             return Err(refused(
                 &format!("rows of the target violate the foreign key {}", names.join(", and ")),
                 format!(
-                    "these queries list the rows in the target. Correct them in the source, or copy both tables again \
-                     with highwater snapshot if the source is right; then {RETRY}\n{}",
+                    "these queries list the rows in the target. {repair}; then {RETRY}\n{}",
                     indented(&queries)
                 ),
             ));
@@ -240,12 +267,14 @@ impl Cutover<'_> {
         &mut self,
         pipeline: &Pipeline,
         scope: Scope<'_>,
-        options: &Options,
+        options: &CopyOptions,
         has_copied_large_objects: bool,
     ) -> Result<(), CliError> {
         let verdict = Verdict::of([&mut self.source, &mut self.target], scope, options).await?;
         if let Err(error) = verdict.outcome(Some(pipeline), scope.tables, false) {
             output::note(&verdict.text(false));
+            // The connector knows why it does not capture a table.
+            print_new_warnings(self.api, &pipeline.source.name, &HashSet::new()).await;
             return Err(error);
         }
         // The source connector captures neither of these, and the earlier steps have made them equal.
@@ -261,7 +290,7 @@ impl Cutover<'_> {
         }
         for report in &verdict.reports {
             let hidden = report.ignored_columns.iter();
-            for column in hidden.filter(|name| !report.missing_generated_columns.contains(name)) {
+            for column in hidden.filter(|name| options.ignores(&report.source, name)) {
                 self.warn(&format!(
                     "the target lacks the values of {}.{column}, which the pipeline excludes or masks",
                     report.source
@@ -275,7 +304,7 @@ impl Cutover<'_> {
 }
 
 /// Returns the connection's current user, in the syntax of a `GRANT` statement.
-async fn grantee(database: &mut Database) -> Result<String, CliError> {
+pub(super) async fn grantee(database: &mut Database) -> Result<String, CliError> {
     let engine = database.engine;
     let user = database.value("SELECT CURRENT_USER").await?;
     Ok(match user.rsplit_once('@').filter(|_| engine == Engine::MySql) {

@@ -57,17 +57,41 @@ pub(super) enum TargetState {
 /// A source table that the target should have.
 struct Expected {
     table: String,
-    /// Whether the target table was dropped, replaced or emptied by something other than the sink.
-    is_missing: bool,
+    presence: Presence,
     /// Whether the sink has recorded in `highwater_tables` that it has written this table.
     is_written: bool,
     /// The reason why the target table differs from the source table, as recorded by the sink.
     defect: Option<String>,
 }
 
+/// The result of looking for a source table's copy in the target database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    /// The target table is gone, or was replaced or emptied by somebody else.
+    Missing,
+    /// The target table has no rows, and only a snapshot can show whether the source table has any.
+    Empty,
+}
+
 impl Expected {
-    fn needs_snapshot(&self) -> bool {
-        matches!(self.defect.as_deref(), Some(DROPPED | UNFILLED))
+    /// Returns true if the target table exists, but lacks some of the source's changes.
+    fn is_stale(&self) -> bool {
+        self.presence != Presence::Missing
+            && self.defect.as_deref().is_some_and(|defect| defect != DROPPED && defect != UNFILLED)
+    }
+
+    /// Describes why the target table needs a snapshot.
+    fn problem(&self) -> String {
+        let problem = match self.defect.as_deref() {
+            Some(UNFILLED) => "lacks values that a migration set",
+            _ if self.is_stale() => {
+                "is stale, because some changes could not be applied completely"
+            }
+            None if self.presence == Presence::Empty => "is empty, which may be right",
+            _ => "was dropped in the target",
+        };
+        format!("the copy of {} {problem}", self.table)
     }
 }
 
@@ -81,6 +105,7 @@ pub(crate) struct Copies<'a> {
     /// Later checks report only tables from this set.
     suspects: Option<BTreeSet<String>>,
     has_refilled: bool,
+    is_sink_new: bool,
     lost_since: Option<Instant>,
     waiting_since: Option<Instant>,
 }
@@ -97,9 +122,16 @@ impl<'a> Copies<'a> {
             sink_config,
             suspects: None,
             has_refilled: false,
+            is_sink_new: false,
             lost_since: None,
             waiting_since: None,
         }
+    }
+
+    /// Sets whether this command has created the sink, so that its empty copies need no second look.
+    pub(super) const fn of_new_sink(mut self, is_new: bool) -> Self {
+        self.is_sink_new = is_new;
+        self
     }
 
     /// Checks that the target database has reached the sink's `offset` and has all expected tables.
@@ -113,7 +145,7 @@ impl<'a> Copies<'a> {
         source: Option<&mut Database>,
         offset: Option<u64>,
     ) -> Result<TargetState, CliError> {
-        let Connectors { source: connector, sink } = names;
+        let sink = names.sink;
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
@@ -141,48 +173,61 @@ impl<'a> Copies<'a> {
             }
             return Err(rows_waiting(api, sink).await?);
         }
-        let mut tables = match source {
+        let tables = match source {
             Some(source) => self.expected(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
         };
-        let differing =
-            tables.iter().filter(|table| table.defect.is_some() && !table.needs_snapshot());
-        let differing: Vec<_> = differing.map(|table| shell_word(&table.table)).collect();
+        self.refill(api, names, tables, is_lost).await
+    }
+
+    /// Requests a snapshot of those of `tables` that are incomplete, or fails if that is not
+    /// possible. If the sink's checkpoint `is_lost`, all tables are incomplete.
+    async fn refill(
+        &mut self,
+        api: &Api,
+        Connectors { source: connector, sink }: Connectors<'_>,
+        mut tables: Vec<Expected>,
+        is_lost: bool,
+    ) -> Result<TargetState, CliError> {
+        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
+        let skipped = plain(&self.source_config["skipped.operations"]);
+        let skips_deletes = skipped.split(',').any(|operation| operation.trim() == "d");
+        let doubts_empty = may_refill
+            && !skips_deletes
+            && !self.is_sink_new
+            && delivers_all_rows(self.source_config);
         tables.retain(|table| {
             is_lost
-                || table.needs_snapshot()
-                || table.is_missing && (table.is_written || may_refill)
+                || table.defect.is_some()
+                || table.presence == Presence::Missing && (table.is_written || may_refill)
+                || table.presence == Presence::Empty && doubts_empty
         });
         if !is_lost && !self.keep_lasting(&mut tables) {
             return Ok(TargetState::Unsettled);
         }
-        if tables.is_empty() && !differing.is_empty() {
-            output::note(&format!(
-                "warning  some changes could not be applied completely; repair the copy with highwater snapshot {connector} {}",
-                printable(differing.join(" ").as_bytes())
-            ));
-        }
         // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
-        let skipped = plain(&self.source_config["skipped.operations"]);
-        let is_archive = skipped.split(',').any(|it| it.trim() == "d")
-            && !is_lost
-            && tables.iter().any(|it| it.is_written);
-        tables.retain(|it| it.is_written || !is_archive);
-        let is_unfilled =
-            tables.first().is_some_and(|table| table.defect.as_deref() == Some(UNFILLED));
-        let tables: Vec<_> = tables.into_iter().map(|expected| expected.table).collect();
+        let is_archive = skips_deletes && !is_lost && tables.iter().any(|table| table.is_written);
+        tables.retain(|table| table.is_written || !is_archive);
+        tables.sort_by_key(|table| table.defect.is_none() && table.presence == Presence::Empty);
         let Some(first) = tables.first() else {
             return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
         };
-        let what = match is_lost {
-            true => "the target has lost the sink's checkpoint".to_owned(),
-            false if is_unfilled => {
-                format!("the copy of {first} lacks values that a migration set")
-            }
-            false => format!("the copy of {first} was dropped in the target"),
+        let what = if is_lost {
+            "the target has lost the sink's checkpoint".to_owned()
+        } else {
+            first.problem()
         };
-        if !may_refill || is_archive {
-            let mut remedy = format!("run highwater snapshot {connector} {}", shell_word(first));
+        let stale = tables.iter().filter(|table| table.is_stale());
+        let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
+        // A snapshot does not supply the missing changes to a sink that only appends rows.
+        let appends = [("write.mode", "history"), ("insert.mode", "insert")]
+            .iter()
+            .any(|(key, value)| plain(&self.sink_config[key]).trim().eq_ignore_ascii_case(value));
+        let tables: Vec<_> = tables.iter().map(|expected| expected.table.clone()).collect();
+        if !may_refill || is_archive || appends && !is_lost && !stale.is_empty() {
+            let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
+            let words = printable(words.join(" ").as_bytes());
+            let mut remedy = format!("run highwater snapshot {connector} {words}");
             if is_archive {
                 remedy = format!(
                     "only a backup has the rows that the source deleted. For the others, empty the copy if it \
@@ -190,6 +235,12 @@ impl<'a> Copies<'a> {
                 );
             }
             return Err(incomplete(&what, remedy));
+        }
+        if !stale.is_empty() {
+            output::note(&format!(
+                "warning  some changes could not be applied completely; running highwater snapshot {connector} {}",
+                printable(stale.join(" ").as_bytes())
+            ));
         }
         output::note(&format!(
             "{}; reading {} of the source's tables again",
@@ -295,26 +346,22 @@ impl<'a> Copies<'a> {
             let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
             let found = copy.map(|copy| existing.get(&folded(&copy)));
             let state = states.iter().find(|state| state["source"] == *full);
-            let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
+            // A partition has a state of its own, even if it shares its root's copy.
+            let own = states.iter().find(|state| state["source"] == *full_name(&listed.name));
+            let defect = state.into_iter().chain(own).find_map(|state| state["defect"].as_str());
+            let defect = defect.map(str::to_owned);
             let is_written = copies_of(name).next().is_some()
                 || state.is_some_and(|it| it["is_written"] == true);
             let mut is_missing = found == Some(None);
             if let Some(copy) = found.flatten().filter(|_| is_written && defect.is_none()) {
-                let is_mapping = |stored: &&Value| {
-                    stored["origin"][1] == *full
-                        && stored["is_dropped"] == false
-                        && stored["table"]["table"] == *copy.table
-                };
-                let marker = states
-                    .iter()
-                    .find(is_mapping)
-                    .map_or(&Value::Null, |mapping| &mapping["marker"]);
+                let marker = marker_of(&states, &full, copy);
                 is_missing = is_replaced(target, copy, marker).await?
                     || checks_rows
                         && has_rows(target, copy, false).await == Some(false)
                         && has_rows(source, &listed.name, true).await == Some(true);
             }
-            expected.push(Expected { table, is_missing, is_written, defect });
+            let presence = if is_missing { Presence::Missing } else { Presence::Present };
+            expected.push(Expected { table, presence, is_written, defect });
         }
         Ok(expected)
     }
@@ -340,21 +387,51 @@ async fn written_tables(
     let states: Vec<Value> =
         states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
     let existing = target.tables().await?;
-    let exists = |copy: &String| existing.iter().any(|table| is_named(&table.name, copy));
-    let expected = |table: String| {
+    let default_schema = match target.engine {
+        Engine::Postgres => target.value("SELECT current_schema()").await?,
+        Engine::MySql => target.name.clone(),
+    };
+    let find = |copy: &String| {
+        let alike = existing.iter().map(|table| &table.name).filter(|name| is_named(name, copy));
+        alike.max_by_key(|name| {
+            let is_exact = *copy == qualified_name(&name.schema, &name.table);
+            (is_exact, name.schema == default_schema, *copy == name_part(&name.table))
+        })
+    };
+    let mut expected = Vec::new();
+    for table in described_tables(api, source).await? {
         // The sink puts the database's name before the connector's name of a table.
         let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
-        let own = rows.iter().filter(|row| row.first().is_some_and(|full| is_own(full)));
-        let copy = own.filter_map(|row| row.last()).find(|copy| !is_set_aside(copy));
-        let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
-        Expected {
-            is_missing: copy.is_some_and(|copy| !exists(copy)),
-            is_written: copy.is_some(),
-            defect: state.and_then(|state| state["defect"].as_str()).map(str::to_owned),
-            table,
+        let written = rows.iter().find_map(|row| match &row[..] {
+            [full, _, copy] if is_own(full) && !is_set_aside(copy) => Some((full, find(copy))),
+            _ => None,
+        });
+        let mut presence = Presence::Present;
+        if let Some((full, Some(copy))) = written {
+            if is_replaced(target, copy, marker_of(&states, full, copy)).await? {
+                presence = Presence::Missing;
+            } else if has_rows(target, copy, false).await == Some(false) {
+                presence = Presence::Empty;
+            }
+        } else if written.is_some() {
+            presence = Presence::Missing;
         }
+        let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
+        let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
+        expected.push(Expected { table, presence, is_written: written.is_some(), defect });
+    }
+    Ok(expected)
+}
+
+/// Returns the sink's identification of the target table `copy` of the table `source`, or null.
+/// `states` are the sink's JSON rows of `highwater_tables`.
+fn marker_of<'a>(states: &'a [Value], source: &str, copy: &TableName) -> &'a Value {
+    let is_mapping = |stored: &&Value| {
+        stored["origin"][1] == source
+            && stored["is_dropped"] == false
+            && stored["table"]["table"] == *copy.table
     };
-    Ok(described_tables(api, source).await?.into_iter().map(expected).collect())
+    states.iter().find(is_mapping).map_or(&Value::Null, |mapping| &mapping["marker"])
 }
 
 /// Returns true if `stored` is the name of `table`, with or without its schema, ignoring case.

@@ -45,7 +45,7 @@ use super::capture::plan::{PASSWORD, Plan, Request, TABLES, TRAIL, tables_of};
 use super::capture::{self, RETRY, existing};
 use super::connector::configs;
 use super::connector::outcome::failure;
-use super::cutover::marker::refuse_resumption;
+use super::cutover::marker::{self, refuse_resumption};
 use super::doctor;
 use super::endpoint::{Endpoint, connector_only};
 use crate::error::{CliError, Exit};
@@ -252,6 +252,9 @@ impl Pipeline<'_> {
         // Without a login of its own, this command leaves the schema to the sink.
         let schema =
             self.schema([&source, &sink]).filter(|_| is_checked || self.arguments.until_caught_up);
+        if stored[1].is_none() {
+            marker::forget(&self.target, &self.sink).await;
+        }
         self.start(api, [&source, &sink], &stored, schema.as_ref()).await?;
         let text = self.summary(api, [&source, &sink], stored[1].is_some(), is_foreground);
         match format {
@@ -259,7 +262,7 @@ impl Pipeline<'_> {
             Output::Json => output::note(&text),
         }
         let first_copy = FirstCopy::new(self.source.as_ref().map(|it| it.address().clone()));
-        let copies = Copies::new(&mut self.target, &source, &sink);
+        let copies = Copies::new(&mut self.target, &source, &sink).of_new_sink(stored[1].is_none());
         let mut goal = Goal::new(self.source.as_mut(), copies);
         let names = Connectors { source: &self.plan.name, sink: &self.sink };
         let exits = self.arguments.until_caught_up;
@@ -381,9 +384,7 @@ impl Pipeline<'_> {
             checks::no_cycle(&connectors, source, &self.target)?;
         }
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
-        if stored_sink.is_some()
-            && api.get(&path(&self.sink, "/status")).await?["connector"]["state"] == "STOPPED"
-        {
+        if stored_sink.is_some() {
             refuse_resumption(&mut target, &self.sink).await?;
         }
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;

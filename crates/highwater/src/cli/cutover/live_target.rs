@@ -1,0 +1,151 @@
+//! Repeats a cut-over whose target may be in use.
+//!
+//! Such a run never requests a snapshot, and it ends with a stopped sink whatever fails.
+
+use serde_json::Value;
+
+use super::marker::{Marker, Phase};
+use super::{Cutover, refused};
+use crate::cli::api::{Api, segment};
+use crate::cli::capture::url_flag;
+use crate::cli::pipeline::Pipeline;
+use crate::cli::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
+use crate::cli::verify::{DIFFERENT, halted};
+use crate::error::CliError;
+use crate::output::{items, plain, shell_word};
+
+/// The `op` and a description of each record that can remove the rows of other writers.
+const SWEEPING: [(&str, &str); 3] =
+    [("ddl", "a schema change"), ("t", "a TRUNCATE"), ("snapshot_begin", "a snapshot")];
+
+/// Returns true if the trail has a record with this `op` from the offset `from` on.
+async fn has_record(api: &Api, trail: &str, mut from: u64, op: &str) -> Result<bool, CliError> {
+    let (trail, text) = (segment(trail), segment(&format!(r#""op":"{op}""#)));
+    loop {
+        let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit=1&q={text}");
+        let page = through_outage(async || api.get(&path).await).await?;
+        // A row can contain the same text. A truncated record cannot be parsed, and counts as a match.
+        let is_match = |record: &Value| {
+            let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+            value.get("payload").unwrap_or(&value)["op"].as_str().is_none_or(|own| own == op)
+        };
+        if items(&page["records"]).iter().any(is_match) {
+            return Ok(true);
+        }
+        match catch_up::number(&page["next"]) {
+            Some(next) if page["stopped"] != "end" => from = next,
+            _ => return Ok(false),
+        }
+    }
+}
+
+impl Cutover<'_> {
+    /// Continues from the marker of an earlier cut-over. With `--apply-changes`, or if the sink was
+    /// resumed, the target is checked again.
+    pub(super) async fn repeat(
+        &mut self,
+        pipeline: &Pipeline,
+        mut marker: Marker,
+        is_stopped: bool,
+    ) -> Result<Marker, CliError> {
+        if !is_stopped || marker.phase == Phase::Applying {
+            self.close_target(pipeline, &mut marker).await?;
+        }
+        if self.arguments.apply_changes {
+            let applied = self.apply_changes(pipeline, &mut marker).await;
+            if marker.phase == Phase::Applying {
+                self.close_target(pipeline, &mut marker).await?;
+            }
+            applied.map_err(|error| self.about_live_target(pipeline, error))?;
+        }
+        if marker.phase == Phase::Reopened {
+            let checked = self.check_again(pipeline, &mut marker).await;
+            checked.map_err(|error| self.about_live_target(pipeline, error))?;
+        }
+        Ok(marker)
+    }
+
+    /// Stops the sink, and stores the phase in which it refuses to start.
+    async fn close_target(&self, pipeline: &Pipeline, marker: &mut Marker) -> Result<(), CliError> {
+        marker.phase = Phase::Reopened;
+        let stopped = self.stop_sink(pipeline).await;
+        let stored = marker.store(&self.target).await;
+        stopped.map_err(|error| {
+            let (sink, at) = (shell_word(&marker.sink), url_flag(self.api));
+            error
+                .kept("the sink, which may still write to the live target")
+                .remedy(format!("highwater connector stop {sink}{at}"))
+        })?;
+        stored.map_err(|error| self.about_live_target(pipeline, error))
+    }
+
+    /// Lets the stopped sink apply everything that the source has committed. If the marker's phase
+    /// is then [`Phase::Applying`], the sink may be running.
+    async fn apply_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CliError> {
+        let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
+        self.connect_source().await?;
+        let end = catch_up::barrier(api, &source.name).await?.offset;
+        self.refuse_sweeping_changes(marker).await?;
+        self.say("changes", "resuming the sink; after an interruption, run this command again")?;
+        marker.phase = Phase::Applying;
+        marker.store(&self.target).await?;
+        self.resume_sink(pipeline).await?;
+        while self.is_sink_stopped(pipeline).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        tokio::select! {
+            confirmed = catch_up::confirmed(api, &sink.name, end) => confirmed?,
+            error = halted(api, &sink.name) => return Err(error),
+        }
+        marker.offset = end;
+        self.say("barrier", "the target has the source's changes")
+    }
+
+    /// Fails if a change since the cut-over could remove rows that applications wrote to the target.
+    async fn refuse_sweeping_changes(&self, marker: &Marker) -> Result<(), CliError> {
+        for (op, description) in SWEEPING {
+            if has_record(self.api, &marker.trail, marker.offset, op).await? {
+                let what = format!(
+                    "the source's changes include {description}, which could remove data that applications wrote to the target"
+                );
+                let remedy = format!(
+                    "copy the changes that you need by hand, and discard the others\n    {}\n    {}",
+                    self.listing(marker),
+                    self.discarding(marker)
+                );
+                return Err(refused(&what, remedy));
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_again(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CliError> {
+        self.refuse_later_records(pipeline, marker).await?;
+        let checked = self.run_steps(pipeline, marker).await;
+        // `--finish` must know of the large objects that were copied, even if a later step failed.
+        let stored = marker.store(&self.target).await;
+        checked.and(stored)
+    }
+
+    /// Adapts an error to a live target, in which a snapshot would delete the applications' rows.
+    fn about_live_target(&self, pipeline: &Pipeline, error: CliError) -> CliError {
+        let error =
+            error.kept("the target, which an earlier cut-over has released; the sink is stopped");
+        if error.code != DIFFERENT && !error.remedy.contains("highwater snapshot") {
+            return error;
+        }
+        error.remedy(format!(
+            "rows that applications wrote to the target differ from the source. Correct any other \
+             difference in the target, and remove the pipeline:\n    {} --finish",
+            self.command(pipeline)
+        ))
+    }
+}
