@@ -2,13 +2,13 @@
 
 # suite: part=verify only=dumped_postgres
 # suite: part=replicate-command full
-# suite: part=verify-mysql-8.4 only=json_numbers,without_a_key mysql=8.4 full repeat
+# suite: part=verify-mysql-8.4 only=json_numbers,without_a_key,hidden_triggers mysql=8.4 full repeat
 
 import json
 import random
 import re
 
-from testing.e2e.verify.engines import PASSWORD, Schema
+from testing.e2e.verify.engines import PASSWORD, Schema, mysql_server
 from testing.e2e.verify.replicate_test import ReplicateTest
 
 POSTGRES = """CREATE TABLE z_parent (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, seat int UNIQUE, stamp text,
@@ -77,6 +77,20 @@ class Constraints(Pipeline):
         self.remove_obstacles(3, "log1 (MyISAM)", "log2 (MyISAM)", "trigger moved")
         self.copy()
         self.change("UPDATE z_parent SET seat = seat + 1 ORDER BY seat DESC; DELETE FROM a_child WHERE id = 1")
+
+    def test_hidden_triggers_are_reported(self) -> None:
+        table = "CREATE TABLE t (id int PRIMARY KEY, n int);"
+        trigger = "CREATE TRIGGER moved BEFORE INSERT ON t FOR EACH ROW SET new.n = 0"
+        self.prepare("postgres mysql", table + "INSERT INTO t VALUES (1, 1)", table + trigger)
+        user = f"{self.target.name}_user"
+        self.target.run(f"""CREATE USER {user} IDENTIFIED BY '{PASSWORD}';
+            GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, INDEX ON {self.target.name}.* TO {user}""")
+        self.url = self.target.url(f"{user}:{PASSWORD}")
+        if not mysql_server().is_mariadb:
+            self.remove_obstacles(4, "GRANT TRIGGER")
+        self.remove_obstacles(3, "trigger moved")
+        self.copy()
+        self.verify()
 
     def test_unique_values_move_in_a_statement_and_before_a_snapshot(self) -> None:
         table = "CREATE TABLE t (id int PRIMARY KEY, seat int UNIQUE {}, note text);"

@@ -17,6 +17,11 @@ pub(super) const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 /// The table in which the sink stores its position.
 pub(super) const OFFSETS: &str = "highwater_offsets";
 
+/// A query for the MySQL session's account, in `GRANT` syntax.
+pub(super) const MYSQL_USER: &str =
+    "SELECT CONCAT(QUOTE(REGEXP_REPLACE(CURRENT_USER(), '@[^@]*$', '')), '@',
+    QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))";
+
 /// The planned pipeline's settings, as input to the checks of the target database.
 pub(super) struct Setup<'a> {
     /// The source connector's configuration.
@@ -233,10 +238,7 @@ pub(super) async fn missing_privileges(
             "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
             "SELECT quote_ident(current_user)",
         ),
-        Engine::MySql => (
-            "SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')",
-            "SELECT CONCAT(QUOTE(REGEXP_REPLACE(CURRENT_USER(), '@[^@]*$', '')), '@', QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))",
-        ),
+        Engine::MySql => ("SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')", MYSQL_USER),
     };
     if target.value(is_read_only).await? == "1" {
         return Err(rejected(
@@ -312,10 +314,14 @@ async fn mysql_lacks(
         let prepared =
             target.rows(&format!("PREPARE probe FROM {}", engine.literal(&statement))).await;
         if prepared.is_err_and(|error| error.cause == Cause::Denied) {
-            // Renaming a table also needs DROP.
-            let drop = if follows { ", DROP" } else { "" };
+            // Renaming a table needs DROP. The other privileges are for --schema full and the cut-over.
+            let more = if follows {
+                ", DROP, REFERENCES, TRIGGER, CREATE VIEW, CREATE ROUTINE"
+            } else {
+                ""
+            };
             return Some(format!(
-                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER{drop} ON {}.*",
+                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER{more} ON {}.*",
                 engine.quoted(&table.schema)
             ));
         }

@@ -15,6 +15,7 @@ pub(super) mod copies;
 mod evolution;
 mod first_copy;
 pub(super) mod goal;
+mod hidden_triggers;
 mod log_position;
 mod obstacles;
 mod pg_dump;

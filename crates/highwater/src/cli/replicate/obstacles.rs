@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use highwater_verify::{Cause, Database, Engine, TableName};
 use serde_json::Value;
 
-use super::checks::REJECTED;
+use super::checks::{MYSQL_USER, REJECTED};
+use super::hidden_triggers::Grants;
 use crate::cli::capture::RETRY;
 use crate::error::{CliError, Exit};
 use crate::record_text::printable;
@@ -182,9 +183,17 @@ impl Features {
             Engine::MySql => self.obstacle(
                 "firing",
                 problem,
-                "MySQL cannot suspend triggers, so create them only after the cut-over",
+                "MySQL cannot suspend triggers, so save their definitions with SHOW CREATE TRIGGER, and create them \
+                 again after the cut-over",
             ),
         });
+        let hidden = self.obstacle(
+            "hidden",
+            "these tables may have triggers that would change the copy, because MySQL shows triggers only to a \
+             user with the TRIGGER privilege",
+            "to accept any triggers, add --sink-set foreign.key.checks=true",
+        );
+        obstacles.extend(hidden.map(|hidden| Obstacle { exit: Exit::Denied, ..hidden }));
         let is_needed =
             given.is_some() || self.of("link").chain(self.of("firing")).next().is_some();
         let is_useful = is_needed || self.of("deferrable").next().is_some();
@@ -246,12 +255,18 @@ async fn mysql_features(
     let (engine, mut features) = (target.engine, Vec::new());
     let folds_case = target.value("SELECT @@lower_case_table_names").await? != "0";
     let folded = |name: &str| if folds_case { name.to_lowercase() } else { name.to_owned() };
+    let grants = Grants::read(target, folds_case).await?;
+    let user = target.value(MYSQL_USER).await?;
     for schema in tables.iter().map(|name| &name.schema).collect::<BTreeSet<_>>() {
         let own = tables.iter().filter(|name| name.schema == *schema);
         let own: BTreeSet<_> = own.map(|name| folded(&name.table)).collect();
         let quoted = |name: &str| format!("{}.{}", engine.quoted(schema), engine.quoted(name));
         let name = engine.literal(schema);
         let queries = [
+            format!(
+                "SELECT 'hidden', table_name, '' FROM information_schema.tables
+                 WHERE table_schema = {name} AND table_type <> 'VIEW'"
+            ),
             format!(
                 "SELECT IF(t.engine IS NULL, 'view', 'storage'), table_name, t.engine FROM information_schema.tables t
                  LEFT JOIN information_schema.engines e ON e.engine = t.engine
@@ -278,6 +293,17 @@ async fn mysql_features(
                         format!("{table} ({detail})"),
                         format!("ALTER TABLE {} ENGINE=InnoDB", quoted(&table)),
                     ),
+                    "hidden" => {
+                        let name = TableName { schema: schema.clone(), table };
+                        let is_shown = |grants: &Grants| grants.show_triggers(&name);
+                        if name.table.starts_with("highwater_")
+                            || grants.as_ref().is_none_or(is_shown)
+                        {
+                            continue;
+                        }
+                        let grant = format!("GRANT TRIGGER ON {} TO {user}", quoted(&name.table));
+                        (name.table, grant)
+                    }
                     "firing" => (
                         format!("trigger {detail} of {table}"),
                         format!("DROP TRIGGER {}", quoted(&detail)),
