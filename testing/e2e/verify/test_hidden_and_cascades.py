@@ -108,6 +108,31 @@ class Cascades(Pipeline):
         self.catch_up()
         self.verify()
 
+    def test_text_that_only_the_source_finds_equal_is_reported(self) -> None:
+        tables = """CREATE TABLE p (id varchar(9) PRIMARY KEY) COLLATE {0};
+            CREATE TABLE c (id int PRIMARY KEY, p varchar(9) {1}) COLLATE {0};"""
+        key = ", FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE ON UPDATE CASCADE"
+        rows = """INSERT INTO p VALUES ('a'), ('b'), ('über'), ('東京'), ('京都'), ('strasse');
+            INSERT INTO c VALUES (1, 'a'), (2, 'b')"""
+        for engine, prepared in (("postgres", ""), ("mysql", tables.format("utf8mb4_general_ci", ""))):
+            self.source, self.target = Schema.create("mysql"), Schema.create(engine)
+            self.source.run(tables.format("utf8mb4_unicode_ci", key) + rows)
+            self.target.run(prepared)
+            self.flags = "--until-caught-up"
+            self.printed = self.catch_up()
+            self.addCleanup(self.paste, "Remove", self.printed)
+            printed = self.catch_up("""DELETE FROM p WHERE id = 'a';
+                INSERT INTO c VALUES (3, '東京'), (4, '京都'), (5, 'straße');
+                DELETE FROM p WHERE id IN ('b', '東京'); UPDATE p SET id = 'ober' WHERE id = 'über'""")
+            self.assertNotIn("could not be applied", printed)
+            self.verify()
+            self.assertIn("could not be applied", self.catch_up("DELETE FROM p WHERE id = 'strasse'"))
+
+    def test_an_action_that_meets_a_stale_row_does_not_stop_the_sink(self) -> None:
+        self.start("mysql postgres", FAMILY)
+        self.copy("INSERT INTO m_child (parent, n) VALUES (7, 1)")
+        self.assertIn("could not be applied", self.catch_up("UPDATE z_parent SET id = 7 WHERE id = 2"))
+
     def test_deletes_during_the_first_copy_leave_no_orphans(self) -> None:
         self.source, self.target = Schema.create("mysql"), Schema.create("postgres")
         numbers = range(100, 700)

@@ -1,8 +1,9 @@
 //! Builds the SQL that replays a foreign key action, such as `ON DELETE CASCADE`, on a child table
 //! in the target.
 
+use super::spelling::{Spelling, may_equal};
 use super::whole_row::Values;
-use super::{Column, Table, join, typed_literal};
+use super::{Column, Table, join, literal, typed_literal};
 use crate::record::DELETED;
 use crate::types::{Engine, SqlType};
 
@@ -17,6 +18,20 @@ pub(crate) struct ChildRows<'a> {
     pub(crate) columns: Vec<&'a Column>,
     /// Whether deleted rows stay in the table, marked in the column [`DELETED`].
     pub(crate) is_soft: bool,
+}
+
+/// A target table, and its columns to which a child table refers.
+pub(crate) struct ParentRows<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) columns: Vec<&'a Column>,
+}
+
+impl ParentRows<'_> {
+    /// Returns true if a unique index rules out two rows with the same referenced values.
+    fn is_unique(&self) -> bool {
+        let is_referenced = |name: &String| self.columns.iter().any(|column| column.name == *name);
+        self.table.keys.iter().any(|key| key.iter().all(is_referenced))
+    }
 }
 
 impl ChildRows<'_> {
@@ -86,42 +101,105 @@ impl ChildRows<'_> {
         format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
     }
 
-    /// Returns true if a foreign key column has a text type whose collation in the target may be
-    /// stricter than in the source, for example case-sensitive.
-    pub(crate) fn has_strict_text(&self) -> bool {
-        self.columns.iter().any(|column| {
-            is_text(column) && (self.engine == Engine::Postgres || column.detail.contains("_bin"))
-        })
+    /// Returns the referring columns that have a collation, with their positions in the key.
+    pub(crate) fn text_columns(&self) -> Vec<(usize, &Column)> {
+        self.columns.iter().copied().enumerate().filter(|(_, column)| is_text(column)).collect()
     }
 
-    /// Returns a query for a child row that matches one of `parents` only when case and trailing
-    /// spaces are ignored. Rows whose foreign key value is in `exact` are excluded.
-    pub(crate) fn near_match(&self, parents: &[KeyValues], exact: &[KeyValues]) -> String {
-        let loose = self.any_of(parents, |column, sql| match is_text(column) {
-            true => format!("lower(rtrim({sql}))"),
-            false => sql,
+    /// Returns the query for the fields of a column's [`Spelling`], each as 0 or 1.
+    pub(crate) fn spelling(&self, column: &Column) -> String {
+        let flags = join(Spelling::PATTERNS, ", ", |pattern| {
+            format!("MAX(CASE WHEN {} THEN 1 ELSE 0 END)", self.contains(column, pattern))
         });
-        let condition = self.live(&format!("{loose} AND NOT {}", self.refer_to(exact)));
-        format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", self.table.rows(self.engine))
+        let ignores_case = match self.engine {
+            Engine::Postgres => "0".to_owned(),
+            Engine::MySql => format!("RIGHT(COLLATION(MAX({})), 3) = '_ci'", self.quoted(column)),
+        };
+        format!("SELECT {flags}, {ignores_case} FROM {}", self.table.rows(self.engine))
     }
 
+    /// Returns the query for up to `limit` referring values that may resemble one of `parents`, but
+    /// that the target finds neither in `exact` nor in the parent table.
+    ///
+    /// A parent table without a unique index is not searched, because the source's collation may
+    /// treat two of its rows as equal.
+    pub(crate) fn orphans(
+        &self,
+        parents: &[KeyValues],
+        exact: &[KeyValues],
+        referenced: Option<&ParentRows<'_>>,
+        limit: usize,
+    ) -> String {
+        let resembles = join(self.columns.iter().enumerate(), " AND ", |(at, column)| {
+            let texts: Vec<_> = parents.iter().filter_map(|parent| parent.get(at)).collect();
+            self.may_resemble(column, &texts)
+        });
+        let mut condition = self.live(&format!("{resembles} AND NOT {}", self.refer_to(exact)));
+        if let Some(parent) = referenced.filter(|parent| parent.is_unique()) {
+            let equal = join(self.columns.iter().zip(&parent.columns), " AND ", |(own, other)| {
+                let [left, right] = [("c", own), ("p", other)].map(|(alias, column)| {
+                    let name = format!("{alias}.{}", self.quoted(column));
+                    // The two columns can have different types and collations.
+                    if self.engine == Engine::Postgres { self.exact_text(&name) } else { name }
+                });
+                format!("{left} = {right}")
+            });
+            let (rows, equal) = (parent.table.rows(self.engine), self.live(&equal));
+            condition =
+                format!("{condition} AND NOT EXISTS (SELECT 1 FROM {rows} p WHERE {equal})");
+        }
+        let list = join(&self.columns, ", ", |column| self.quoted(column));
+        let rows = self.table.rows(self.engine);
+        format!("SELECT DISTINCT {list} FROM {rows} c WHERE {condition} LIMIT {limit}")
+    }
+
+    /// Returns true if some collation may treat a row of [`Self::orphans`] as equal to one of `parents`.
+    pub(crate) fn resembles(&self, orphan: &[String], parents: &[KeyValues]) -> bool {
+        let is_alike = |((column, own), wanted): ((&&Column, &String), &String)| {
+            !is_text(column) || may_equal(own, wanted)
+        };
+        parents.iter().any(|parent| self.columns.iter().zip(orphan).zip(parent).all(is_alike))
+    }
+
+    /// Returns a condition that at least the values satisfy which may equal one of `texts`.
+    fn may_resemble(&self, column: &Column, texts: &[&String]) -> String {
+        let name = self.quoted(column);
+        if !is_text(column) {
+            let list = join(texts, ", ", |text| typed_literal(self.engine, column, text));
+            return format!("{name} IN ({list})");
+        }
+        if texts.iter().any(|text| Spelling::of(text).has_other) {
+            return format!("{name} IS NOT NULL");
+        }
+        let list = join(texts, ", ", |text| literal(&text.to_ascii_lowercase()));
+        let is_other = self.contains(column, Spelling::OTHER);
+        format!("(lower({}) IN ({list}) OR {is_other})", self.exact_text(&name))
+    }
+
+    /// Returns the condition that a regular expression matches a part of a column's value.
+    fn contains(&self, column: &Column, pattern: &str) -> String {
+        let operator = if self.engine == Engine::Postgres { "~" } else { "REGEXP" };
+        format!("{} {operator} '{pattern}'", self.exact_text(&self.quoted(column)))
+    }
+
+    /// Returns an SQL expression as a text with a binary collation.
+    fn exact_text(&self, sql: &str) -> String {
+        match self.engine {
+            Engine::Postgres => format!("({sql}::text COLLATE \"C\")"),
+            Engine::MySql => format!("(CONVERT({sql} USING utf8mb4) COLLATE utf8mb4_bin)"),
+        }
+    }
+
+    /// Returns the condition that the referring columns equal one of `parents`.
     fn refer_to(&self, parents: &[KeyValues]) -> String {
-        self.any_of(parents, |_, sql| sql)
-    }
-
-    /// Returns the condition that the referring columns equal one of `parents`. `form` is applied to
-    /// both sides of each comparison.
-    fn any_of(&self, parents: &[KeyValues], form: impl Fn(&Column, String) -> String) -> String {
-        let name = |column: &Column| form(column, self.quoted(column));
-        let value =
-            |column: &Column, text: &str| form(column, typed_literal(self.engine, column, text));
+        let value = |column: &Column, text: &str| typed_literal(self.engine, column, text);
         if let [column] = self.columns[..] {
             let list = join(parents.iter().flatten(), ", ", |text| value(column, text));
-            return format!("({} IN ({list}))", name(column));
+            return format!("({} IN ({list}))", self.quoted(column));
         }
         let rows = join(parents, " OR ", |values| {
             join(self.columns.iter().zip(values), " AND ", |(column, text)| {
-                format!("{} = {}", name(column), value(column, text))
+                format!("{} = {}", self.quoted(column), value(column, text))
             })
         });
         format!("({rows})")
@@ -139,6 +217,6 @@ impl ChildRows<'_> {
     }
 }
 
-const fn is_text(column: &Column) -> bool {
-    matches!(column.kind, SqlType::Text(_))
+fn is_text(column: &Column) -> bool {
+    matches!(column.kind, SqlType::Text(_)) || column.declared.ends_with("citext")
 }

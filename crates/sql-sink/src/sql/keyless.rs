@@ -80,6 +80,43 @@ pub(crate) fn net_steps<'a>(
     Some(steps)
 }
 
+/// Merges consecutive deletes of a table with foreign keys or triggers into one step, and with
+/// `merges_updates` also consecutive updates. Nothing is reordered, and each change fires its own
+/// row triggers.
+///
+/// Also returns whether updates were merged. That is right only if every old row is found, because
+/// an update can need the result of an earlier one.
+pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Step<'_>>, bool) {
+    let can_merge = |step: &Step<'_>| {
+        let keeps_identity = |(old, new): &(&Row, &Row)| !step.binding.changes_identity(old, new);
+        (step.verb == Verb::DeleteOne || step.verb == Verb::UpdateOne && merges_updates)
+            && step.unmatched().is_empty()
+            && step.rows.first().is_some_and(keeps_identity)
+    };
+    let (mut merged, mut last_linked, mut has_updates) = (Vec::<Step<'_>>::new(), None, false);
+    for step in steps {
+        if !step.binding.table.is_linked {
+            merged.push(step);
+            continue;
+        }
+        let continues = |run: &&mut Step<'_>| {
+            run.binding.shape.id == step.binding.shape.id
+                && run.verb == step.verb
+                && run.columns == step.columns
+                && can_merge(run)
+                && can_merge(&step)
+        };
+        if let Some(run) = last_linked.and_then(|at: usize| merged.get_mut(at)).filter(continues) {
+            has_updates |= step.verb == Verb::UpdateOne;
+            run.rows.extend(step.rows);
+        } else {
+            last_linked = Some(merged.len());
+            merged.push(step);
+        }
+    }
+    (merged, has_updates)
+}
+
 fn add_to_step<'a>(
     steps: &mut Vec<Step<'a>>,
     binding: &'a Binding,

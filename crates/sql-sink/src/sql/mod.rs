@@ -12,15 +12,17 @@ mod mysql_json;
 mod mysql_keyless;
 mod postgres;
 mod snapshot;
+mod spelling;
 mod table;
 mod value_list;
 pub(crate) mod whole_row;
 
 pub(crate) use batch::{Step, Verb, steps};
-pub(crate) use cascade::{ChildRows, KeyValues};
-pub(crate) use keyless::net_steps;
-pub(crate) use mysql_keyless::BulkDelete;
+pub(crate) use cascade::{ChildRows, KeyValues, ParentRows};
+pub(crate) use keyless::{merge_runs, net_steps};
+pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
+pub(crate) use spelling::Spelling;
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,
 };

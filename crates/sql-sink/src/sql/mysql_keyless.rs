@@ -1,9 +1,9 @@
 //! Writes MySQL's statements for the updates and deletes of a table without a key.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::mysql::{STATEMENT_BYTES, assignments, compared};
-use super::{Column, Count, Statement, Step, Verb, join};
+use super::{Column, Count, Statement, Step, Verb, join, literal};
 use crate::record::Row;
 use crate::types::SqlType;
 
@@ -90,80 +90,149 @@ pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> State
     }
 }
 
-/// Deletes several rows of a MySQL table without a key in one table scan.
-///
-/// The table may contain identical rows, and the combined `DELETE` would remove all of them. A
-/// query therefore counts the duplicates first.
-pub(crate) struct BulkDelete<'s, 'a> {
-    step: &'s Step<'a>,
-    rows: Vec<&'a Row>,
-    /// For each entry of `rows`, the number of identical table rows to delete.
-    wanted: Vec<u64>,
+/// Returns a new value as a branch of a CASE expression, which converts all branches to one type.
+/// Numbers with a fraction are quoted, so that this conversion cannot round them.
+fn branch(step: &Step<'_>, row: &Row, at: usize) -> String {
+    match (step.binding.column(at).map(|column| column.kind), row[at].text()) {
+        (Some(SqlType::Decimal(_) | SqlType::Float32 | SqlType::Float64), Some(text)) => {
+            literal(text)
+        }
+        _ => compared(step, row, at),
+    }
 }
 
-impl<'s, 'a> BulkDelete<'s, 'a> {
-    /// Splits a step of deletes into groups whose statements have a limited size.
+/// The changes of all rows that equal one old row.
+struct Copies<'a> {
+    old: &'a Row,
+    /// The new row of each change. A delete repeats the old row.
+    new: Vec<&'a Row>,
+    /// Whether the updates of an earlier group produce further copies of the old row.
+    is_produced: bool,
+}
+
+/// The updates or deletes of different rows that share a scan. A first query counts the copies of
+/// each row, because one statement can only change all copies.
+pub(crate) struct BulkChange<'s, 'a> {
+    step: &'s Step<'a>,
+    rows: Vec<Copies<'a>>,
+}
+
+impl<'s, 'a> BulkChange<'s, 'a> {
+    /// Splits a step into groups whose statements have a limited size.
     pub(crate) fn of(step: &'s Step<'a>) -> Vec<Self> {
-        let mut copies = HashMap::<&Row, u64>::new();
-        step.rows.iter().for_each(|(old, _)| *copies.entry(*old).or_default() += 1);
+        let mut changes = HashMap::<&Row, Vec<&Row>>::new();
+        step.rows.iter().for_each(|(old, new)| changes.entry(*old).or_default().push(*new));
         let (mut groups, mut bytes) = (Vec::<Self>::new(), 0);
-        for (old, _) in &step.rows {
-            let Some(wanted) = copies.remove(*old) else { continue };
-            let size: usize = old.iter().map(|cell| cell.text().map_or(0, str::len) + 8).sum();
+        let mut produced = HashSet::<&Row>::new();
+        for &(old, first_new) in &step.rows {
+            let Some(new) = changes.remove(old) else { continue };
+            let cells = old.iter().chain(first_new.iter().filter(|_| step.verb == Verb::UpdateOne));
+            let size: usize = cells.map(|cell| cell.text().map_or(0, str::len) + 8).sum();
             bytes += size;
-            match groups.last_mut() {
-                Some(group) if group.rows.len() < ROWS_PER_SCAN && bytes < STATEMENT_BYTES => {
-                    group.rows.push(old);
-                    group.wanted.push(wanted);
-                }
-                _ => {
-                    groups.push(Self { step, rows: vec![old], wanted: vec![wanted] });
-                    bytes = size;
-                }
+            let last = groups.last();
+            if last
+                .is_none_or(|group| group.rows.len() >= ROWS_PER_SCAN || bytes >= STATEMENT_BYTES)
+            {
+                let earlier = last.into_iter().flat_map(|group| &group.rows);
+                produced.extend(earlier.flat_map(|copies| copies.new.iter().copied()));
+                groups.push(Self { step, rows: Vec::new() });
+                bytes = size;
+            }
+            if let Some(group) = groups.last_mut() {
+                group.rows.push(Copies { old, new, is_produced: produced.contains(old) });
             }
         }
         groups
     }
 
-    /// Returns a query that counts the table rows equal to each row to delete. Each result row has
-    /// an index into `rows` and the count.
+    /// Returns a query for the index of each row that exists, and its number of copies.
     pub(crate) fn census(&self) -> String {
-        let case =
-            |(at, row): (usize, &&Row)| format!(" WHEN {} THEN {at}", equals(self.step, row));
+        let rows: Vec<_> = self.rows.iter().map(|copies| copies.old).collect();
         format!(
-            "SELECT CASE{} END AS highwater_row, COUNT(*) FROM {} WHERE {} GROUP BY 1",
-            join(self.rows.iter().enumerate(), "", case),
+            "SELECT {} AS highwater_row, COUNT(*) FROM {} WHERE {} GROUP BY 1",
+            self.index_among(&rows),
             self.step.binding.name,
-            candidates(self.step, &self.rows)
+            candidates(self.step, &rows)
         )
     }
 
-    /// Returns the `DELETE` statements, given the duplicate counts from the [`Self::census`] query.
-    /// A row gets a separate statement if only some of its duplicates are to be deleted.
+    /// Returns an SQL expression for the index of the row that a stored row equals, or NULL. The
+    /// optimizer does not analyze a CASE, which would take long for so many rows.
+    fn index_among(&self, rows: &[&Row]) -> String {
+        let case =
+            |(at, row): (usize, &&Row)| format!(" WHEN {} THEN {at}", equals(self.step, row));
+        format!("CASE{} END", join(rows.iter().enumerate(), "", case))
+    }
+
+    /// Returns the statements, given the result of [`Self::census`]. A row whose copies do not all
+    /// change in the same way needs its own statements.
     pub(crate) fn statements(&self, census: &[Vec<String>]) -> Vec<Statement<'a>> {
         let counted =
             |row: &Vec<String>| Some((row.first()?.parse().ok()?, row.last()?.parse().ok()?));
-        let copies: HashMap<usize, u64> = census.iter().filter_map(counted).collect();
-        let table = &self.step.binding.name;
-        let (mut statements, mut shared, mut expected) = (Vec::new(), Vec::new(), 0);
-        for (at, (row, wanted)) in self.rows.iter().zip(&self.wanted).enumerate() {
+        let counts: HashMap<usize, usize> = census.iter().filter_map(counted).collect();
+        let (mut own, mut shared) = (Vec::new(), Vec::new());
+        for (at, copies) in self.rows.iter().enumerate() {
             // A row without a count may equal an earlier row in MySQL, as 1.00 equals 1.0.
-            if copies.get(&at).is_none_or(|copies| copies > wanted) {
-                let sql =
-                    format!("DELETE FROM {table} WHERE {} LIMIT {wanted}", finds(self.step, row));
-                statements.push(Statement { count: Count::Found(*wanted), ..sql.into() });
+            let takes_all = counts.get(&at).is_some_and(|count| *count <= copies.new.len());
+            if takes_all && !copies.is_produced && copies.new.is_sorted_by(PartialEq::eq) {
+                shared.push(copies);
             } else {
-                shared.push(*row);
-                expected += wanted;
+                let runs = copies.new.chunk_by(PartialEq::eq);
+                own.extend(runs.map(|run| self.change_some(copies.old, run)));
             }
         }
-        if !shared.is_empty() {
-            // The optimizer does not analyze a CASE, which would take long for so many rows.
-            let cases = join(&shared, "", |row| format!(" WHEN {} THEN 1", equals(self.step, row)));
-            let candidates = candidates(self.step, &shared);
-            let sql = format!("DELETE FROM {table} WHERE {candidates} AND CASE{cases} ELSE 0 END");
-            statements.push(Statement { count: Count::Found(expected), ..sql.into() });
-        }
+        // The shared statement comes first, because other updates can add copies of its rows.
+        let mut statements = self.change_all(&shared);
+        statements.extend(own);
         statements
+    }
+
+    /// Returns the number of rows that MySQL counts for some equal changes. It does not count an
+    /// update that changes nothing.
+    fn counted(&self, old: &Row, new: &[&Row]) -> u64 {
+        let is_counted = self.step.verb == Verb::DeleteOne || new.first() != Some(&old);
+        if is_counted { new.len() as u64 } else { 0 }
+    }
+
+    /// Returns the statement that changes one copy of `old` for each of the equal rows in `new`.
+    fn change_some(&self, old: &Row, new: &[&Row]) -> Statement<'a> {
+        let (table, condition) = (&self.step.binding.name, finds(self.step, old));
+        let head = match (self.step.verb, new.first()) {
+            (Verb::UpdateOne, Some(new)) => {
+                format!("UPDATE {table} SET {}", assignments(self.step, new))
+            }
+            _ => format!("DELETE FROM {table}"),
+        };
+        let sql = format!("{head} WHERE {condition} LIMIT {}", new.len());
+        Statement { count: Count::Found(self.counted(old, new)), ..sql.into() }
+    }
+
+    /// Returns the statements that change all copies of the given rows in one scan.
+    fn change_all(&self, shared: &[&Copies<'a>]) -> Vec<Statement<'a>> {
+        if shared.is_empty() {
+            return Vec::new();
+        }
+        let (step, table) = (self.step, &self.step.binding.name);
+        let rows: Vec<_> = shared.iter().map(|copies| copies.old).collect();
+        let index = self.index_among(&rows);
+        let condition = format!("{} AND {index} IS NOT NULL", candidates(step, &rows));
+        let count =
+            Count::Found(shared.iter().map(|copies| self.counted(copies.old, &copies.new)).sum());
+        if step.verb == Verb::DeleteOne {
+            let sql = format!("DELETE FROM {table} WHERE {condition}");
+            return vec![Statement { count, ..sql.into() }];
+        }
+        // An assignment sees the results of earlier ones, so the first one stores the row's index.
+        let mut selector = format!("(@highwater_row := {index})");
+        let set = join(step.assigned(), ", ", |at| {
+            let new = shared.iter().filter_map(|copies| copies.new.first()).enumerate();
+            let cases =
+                join(new, "", |(nth, row)| format!(" WHEN {nth} THEN {}", branch(step, row, at)));
+            let selector = std::mem::replace(&mut selector, "@highwater_row".to_owned());
+            format!("{} = CASE {selector}{cases} END", step.binding.quoted(at))
+        });
+        let sql = format!("UPDATE {table} SET {set} WHERE {condition}");
+        // MySQL takes a variable's type from the value that it has before the statement.
+        vec!["SET @highwater_row = 0".to_owned().into(), Statement { count, ..sql.into() }]
     }
 }

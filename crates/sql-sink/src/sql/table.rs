@@ -238,7 +238,7 @@ impl Binding {
         self.columns[at].as_ref().map_or("", |(quoted, _)| quoted)
     }
 
-    pub(super) fn column(&self, at: usize) -> Option<&Column> {
+    pub(crate) fn column(&self, at: usize) -> Option<&Column> {
         self.columns[at].as_ref().map(|(_, column)| column)
     }
 

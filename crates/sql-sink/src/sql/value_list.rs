@@ -4,6 +4,8 @@
 //! The lists are stored in `highwater_snapshot_keys`. In their rows, `connector_id` identifies the
 //! partition.
 
+use serde::{Deserialize, Serialize};
+
 use super::snapshot::{id, row_hash};
 use super::{SNAPSHOT_KEYS, Step};
 use crate::record::{Membership, Partition};
@@ -11,7 +13,7 @@ use crate::types::Engine;
 
 /// The partition key values that belong to one source partition. The sink stores their hashes in
 /// the target if the target cannot evaluate the partition's bounds.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ValueList {
     list_id: i64,
     partition_id: i64,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::snapshot::row_hash;
-use super::{Binding, Column, Dialect as _, SNAPSHOT_KEYS, Table, join, typed_literal};
+use super::{Binding, Column, Dialect as _, SNAPSHOT_KEYS, Table, ValueList, join, typed_literal};
 use crate::record::{Cell, Row};
 use crate::types::{Engine, SqlType};
 
@@ -36,8 +38,11 @@ fn literal_of(engine: Engine, column: &Column, value: Option<&str>) -> String {
 /// Returns the condition that the row aliased `t` has these values in the key's columns.
 fn has_key(engine: Engine, table: &Table, key: &Values) -> String {
     let equal = |column: &Column| {
-        let value = literal_of(engine, column, key.get(&column.name)?.as_deref());
-        Some(format!("t.{} = {value}", engine.quoted(&column.name)))
+        let name = engine.quoted(&column.name);
+        Some(match key.get(&column.name)? {
+            Some(text) => format!("t.{name} = {}", typed_literal(engine, column, text)),
+            None => format!("t.{name} IS NULL"),
+        })
     };
     join(table.columns.iter().filter_map(equal), " AND ", |condition| condition)
 }
@@ -93,4 +98,34 @@ pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -
         "DELETE FROM {SNAPSHOT_KEYS} WHERE table_id = {table_id} \
          AND key_hash = (SELECT {hash} FROM {rows} t WHERE {condition} LIMIT 1)"
     ))
+}
+
+/// A partition's [`ValueList`], with the target's names of the listed columns.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Listing {
+    list: ValueList,
+    columns: Vec<String>,
+}
+
+impl Listing {
+    /// Returns `None` unless the binding's rows belong to a partition that has a list.
+    pub(crate) fn of(binding: &Binding) -> Option<Self> {
+        let (list, columns) = (binding.list.clone()?, &binding.shape.columns);
+        let name = |id: &String| {
+            let at = columns.iter().position(|column| column.id.as_ref() == Some(id))?;
+            Some(binding.column(at)?.name.clone())
+        };
+        Some(Self { columns: list.columns.iter().map(name).collect::<Option<_>>()?, list })
+    }
+
+    /// Returns the statement that lists a row after its insertion. `key` identifies the row.
+    pub(crate) fn addition(&self, engine: Engine, table: &Table, key: &Values) -> String {
+        let listed: Vec<_> =
+            self.columns.iter().map(|name| format!("t.{}", engine.quoted(name))).collect();
+        // The other columns of a row without a key may have no equality operator.
+        let mut key = key.clone();
+        key.retain(|name, _| self.columns.contains(name) || table.keys.concat().contains(name));
+        let rows = format!("{} t WHERE {}", table.rows(engine), has_key(engine, table, &key));
+        self.list.addition(engine, &listed).join(&rows)
+    }
 }

@@ -275,10 +275,14 @@ const COLUMNS: &str = "WITH RECURSIVE typed AS (
 
 /// Lists the columns of each unique or exclusion index, or NULL for an index that ON CONFLICT
 /// cannot use.
+///
+/// An index that only a partition has is included, unless it is a primary key.
 const KEYS: &str = "SELECT CASE WHEN indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
-        THEN (SELECT json_agg(attname ORDER BY attname) FROM pg_catalog.pg_attribute
+        AND indrelid = $1 THEN (SELECT json_agg(attname ORDER BY attname) FROM pg_catalog.pg_attribute
               WHERE attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1])) END
-    FROM pg_catalog.pg_index WHERE indrelid = $1 AND (indisunique OR indisexclusion)
+    FROM pg_catalog.pg_index WHERE (indisunique OR indisexclusion)
+        AND indrelid = ANY (ARRAY(SELECT relid::oid FROM pg_partition_tree($1)) || $1::oid)
+        AND (indrelid = $1 OR NOT indisprimary AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhrelid = indexrelid))
     ORDER BY indisprimary DESC, indexrelid";
 
 /// Converts a PostgreSQL error by its SQLSTATE class (appendix A of the manual).

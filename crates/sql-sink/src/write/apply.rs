@@ -184,6 +184,7 @@ impl Applier {
     pub(super) async fn begin(&mut self) -> Result<()> {
         if !std::mem::replace(&mut self.is_committed, false) {
             self.snapshots.clear();
+            self.tables.spellings.clear();
             self.waiting.iter_mut().for_each(|waiting| waiting.is_outdated = true);
             // A rollback does not restore MySQL's variables.
             if self.settings.suspends_foreign_keys && self.settings.engine() == Engine::MySql {
@@ -221,7 +222,9 @@ impl Applier {
         ranges.reverse();
         while let Some(range) = ranges.pop() {
             let (start, entries) = (range.start, &batch[range.clone()]);
-            match self.attempt(entries).await {
+            let outcome = self.attempt(entries).await;
+            self.note_spellings(entries);
+            match outcome {
                 Ok(()) => entries.iter().for_each(|it| self.counts.conversions += it.conversions),
                 // Splitting a failed group finds the bad record. It also ends in the source's order
                 // of statements, in case grouping caused the error.
@@ -278,7 +281,7 @@ impl Applier {
     async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
         let mut scopes = Vec::new();
         for binding in tables {
-            self.waiting.iter_mut().for_each(|waiting| waiting.discard(binding));
+            self.discard_waiting(binding);
             scopes.push(self.scope(binding).await?);
         }
         self.clear_where(tables, &scopes).await.map(drop)
@@ -359,7 +362,10 @@ impl Applier {
             self.void_snapshots(Some(keys)).await?;
         }
         if *action == Action::SnapshotBegin && sweeps {
-            self.waiting.iter_mut().for_each(|waiting| waiting.discard(binding));
+            // The snapshot delivers the waiting rows again, but only if it is completed.
+            if self.discard_waiting(binding) {
+                self.target.note(shape, CopyEvent::MissedChange).await?;
+            }
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 // Without a key, the snapshot's rows would be added to the old ones.

@@ -10,12 +10,13 @@ use highwater_connector::{CascadeColumn, KeyAction, Retry};
 
 use super::Entry;
 use super::apply::Applier;
+use super::near_matches::Search;
 use crate::error::Result;
 use crate::evolve::Mapping;
 use crate::record::{Cascades, Cell, ForeignKey, ParentChange, Row};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
-use crate::sql::{Binding, ChildRows, Column, KeyValues, Statement, Table};
-use crate::target::{CopyEvent, CopyName};
+use crate::sql::{Binding, ChildRows, Column, KeyValues, ParentRows, Table};
+use crate::target::{CopyEvent, CopyName, Violation};
 
 /// The maximum number of parent rows that one SQL statement lists.
 const PARENTS_PER_STATEMENT: usize = 500;
@@ -79,6 +80,12 @@ impl Child {
         (!columns.is_empty()).then_some(columns)
     }
 
+    /// Returns the columns of this table to which another key refers.
+    fn referenced(&self, settings: &Settings, key: &ForeignKey) -> Option<ParentRows<'_>> {
+        let columns = self.columns(settings, &key.source.parent_columns)?;
+        Some(ParentRows { table: &self.table, columns })
+    }
+
     /// Returns the builder of SQL statements for the child rows of the foreign key `key`. Returns
     /// `None` if the foreign key's columns cannot be found in the target table.
     fn rows(&self, settings: &Settings, key: &ForeignKey) -> Option<ChildRows<'_>> {
@@ -94,13 +101,9 @@ impl Child {
 struct Plan {
     /// The statements that delete or update child rows. A statement precedes those for the next
     /// level of the cascade.
-    statements: Vec<Statement<'static>>,
+    statements: Vec<String>,
     /// The indexes of the foreign keys whose actions cannot be replayed in the target.
     failed: HashSet<usize>,
-    /// For each foreign key on text columns, its index and a query for doubtful child rows. Such
-    /// rows match a parent only if case and trailing spaces are ignored, as the source's collation
-    /// may do.
-    near_matches: Vec<(usize, String)>,
 }
 
 /// Returns true if two consecutive records can be written together. Either neither triggers a
@@ -196,25 +199,27 @@ impl Applier {
         // This order satisfies foreign keys of the target that have no actions of their own.
         if first.new.is_none() {
             plan.statements.reverse();
-            self.run_actions(&plan.statements).await?;
+            self.run_actions(&mut plan, first).await?;
             self.write_rows(group).await?;
         } else {
             self.write_rows(group).await?;
-            self.run_actions(&plan.statements).await?;
-        }
-        for (key, sql) in plan.near_matches {
-            if !plan.failed.contains(&key) && !self.target.query(&sql).await?.is_empty() {
-                plan.failed.insert(key);
-            }
+            self.run_actions(&mut plan, first).await?;
         }
         self.report_children(first, plan.failed).await
     }
 
-    async fn run_actions(&mut self, statements: &[Statement<'_>]) -> Result<()> {
-        if statements.is_empty() {
+    /// Runs a plan's statements. The source has accepted their result, so a violation of a unique
+    /// index shows that a child table differs from its source. The actions then count as failed.
+    async fn run_actions(&mut self, plan: &mut Plan, change: &ParentChange) -> Result<()> {
+        if plan.statements.is_empty() {
             return Ok(());
         }
-        self.target.run(statements).await.map(drop)
+        match self.try_statements(&plan.statements).await? {
+            Some(error) if Violation::of(&error) != Some(Violation::Unique) => return Err(error),
+            Some(_) => plan.failed.extend(&change.acting),
+            None => {}
+        }
+        Ok(())
     }
 
     /// Finds the child rows that a group of parent row changes affects, at every cascade level, and
@@ -245,16 +250,24 @@ impl Applier {
             if self.waiting.as_ref().is_some_and(|all| all.may_refer(&rows, &effect.parents)) {
                 plan.failed.insert(effect.key);
             }
+            let parent = match cascades.keys.iter().find(|other| is_parent(other, key)) {
+                Some(other) if !rows.text_columns().is_empty() => self.child(other, true).await?,
+                _ => None,
+            };
             for parents in effect.parents.chunks(PARENTS_PER_STATEMENT) {
                 let sql = match &effect.values {
                     Some(values) => rows.set(parents, values),
                     None => rows.delete(parents),
                 };
-                plan.statements.push(sql.into());
-                if rows.has_strict_text() {
-                    let new = effect.values.iter().filter_map(|new| new.iter().cloned().collect());
-                    let exact: Vec<KeyValues> = parents.iter().cloned().chain(new).collect();
-                    plan.near_matches.push((effect.key, rows.near_match(parents, &exact)));
+                plan.statements.push(sql);
+                let referenced = match &parent {
+                    Some(parent) => parent.referenced(&settings, key),
+                    None => changed_parent(group, key),
+                };
+                let values = effect.values.as_deref();
+                let search = Search { rows: &rows, referenced, parents, values };
+                if self.has_near_match(&search).await? {
+                    plan.failed.insert(effect.key);
                 }
                 for next in next_keys(cascades, &effect) {
                     let wanted =
@@ -313,6 +326,21 @@ impl Applier {
         }
         Ok(())
     }
+}
+
+/// Returns true if `key` refers to the child table of `other`.
+fn is_parent(other: &ForeignKey, key: &ForeignKey) -> bool {
+    other.source.table_id == key.source.parent_id
+}
+
+/// Returns the columns to which a key refers, if they are in the table that `group` changes.
+fn changed_parent<'a>(group: &'a [Entry], key: &ForeignKey) -> Option<ParentRows<'a>> {
+    let first = group.first()?;
+    let (binding, change) = (first.binding.as_deref()?, first.parent_change.as_deref()?);
+    let column = |wanted| binding.column(binding.shape.index_of(wanted)?);
+    let columns = key.source.parent_columns.iter().map(column).collect::<Option<_>>()?;
+    let is_changed = change.cascades.table_id == key.source.parent_id;
+    is_changed.then(|| ParentRows { table: &binding.table, columns })
 }
 
 /// Returns the indexes of the foreign keys at the next cascade level: those that `effect` triggers

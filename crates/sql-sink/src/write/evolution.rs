@@ -79,6 +79,7 @@ impl Applier {
         self.target
             .execute(if is_open { "SET CONSTRAINTS ALL IMMEDIATE" } else { "BEGIN" })
             .await?;
+        self.release_waiting(&change.shape).await?;
         self.statements.clear();
         self.forget_descriptions();
         self.bind(change, Mode::Change, false).await?;

@@ -12,6 +12,7 @@ mod created;
 mod evolution;
 mod key_change;
 mod merging;
+mod near_matches;
 mod partition;
 mod progress;
 mod rows;

@@ -11,7 +11,7 @@ use super::progress::Counts;
 use crate::error::{Result, bad_record};
 use crate::record::{Action, Change};
 use crate::sql::{
-    Binding, BulkDelete, Count, Dialect as _, Statement, Step, Verb, net_steps, steps,
+    Binding, BulkChange, Count, Dialect as _, Statement, Step, Verb, merge_runs, net_steps, steps,
 };
 use crate::target::{Cleanup, CopyEvent, Violation};
 use crate::types::Engine;
@@ -19,6 +19,8 @@ use crate::types::Engine;
 const SAVE: &str = "SAVEPOINT batch";
 const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
 const RELEASE: &str = "RELEASE SAVEPOINT batch";
+
+const ONE_BY_ONE: &str = "these changes must be applied one by one";
 
 /// The statements for a group of row changes. `tables` has the target table of each statement.
 #[derive(Default)]
@@ -35,7 +37,7 @@ struct Plan<'a> {
 
 /// Returns a bad-record error that makes the caller retry a group of row changes in smaller groups.
 fn split() -> highwater_connector::ConnectorError {
-    bad_record("these changes must be applied one by one")
+    bad_record(ONE_BY_ONE)
 }
 
 /// Returns true if the target will differ from the source after this entry, because a column value
@@ -120,15 +122,34 @@ impl Applier {
     }
 
     async fn write_steps(&mut self, entries: &[Entry]) -> Result<()> {
-        let (steps, must_find_rows) = self.group(entries);
+        let (steps, is_reordered) = self.group(entries);
+        let (steps, has_merged_updates) = merge_runs(steps, true);
+        match self.write_grouped(entries, &steps, is_reordered || has_merged_updates).await {
+            // A row without a key may have been updated twice.
+            Err(error) if has_merged_updates && error.what == ONE_BY_ONE => {
+                let (steps, _) = merge_runs(self.group(entries).0, false);
+                self.write_grouped(entries, &steps, is_reordered).await
+            }
+            written => written,
+        }
+    }
+
+    /// Writes the `steps` into which `entries` were grouped.
+    async fn write_grouped(
+        &mut self,
+        entries: &[Entry],
+        steps: &[Step<'_>],
+        must_find_rows: bool,
+    ) -> Result<()> {
         let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
         let mut plan = Plan { is_cleanup, must_find_rows, ..Plan::default() };
         let engine = self.settings.engine();
-        for step in &steps {
-            if engine == Engine::MySql && step.verb == Verb::DeleteOne && step.rows.len() > 1 {
-                for deletes in BulkDelete::of(step) {
-                    let census = self.target.query(&deletes.census()).await?;
-                    plan.statements.extend(deletes.statements(&census));
+        for step in steps {
+            let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
+            if engine == Engine::MySql && has_no_key && step.rows.len() > 1 {
+                for changes in BulkChange::of(step) {
+                    let census = self.target.query(&changes.census()).await?;
+                    plan.statements.extend(changes.statements(&census));
                 }
             } else {
                 let keys = self.running_snapshot(step.binding).await?;
@@ -149,7 +170,7 @@ impl Applier {
             }
             changed => changed?,
         };
-        self.check_assumptions(&steps).await?;
+        self.check_assumptions(steps).await?;
         let incomplete = entries.iter().filter(|entry| is_incomplete(entry));
         let mut defective: Vec<_> = incomplete.filter_map(|it| it.binding.as_deref()).collect();
         counts.incomplete += defective.len() as u64;
@@ -187,7 +208,7 @@ impl Applier {
         plan.statements.truncate(count);
         let changed: Vec<_> = changed?.into_iter().skip(1).collect();
         let is_missed = |(statement, rows): (&Statement<'_>, &u64)| match statement.count {
-            Count::Found(wanted) => *rows < wanted,
+            Count::Found(wanted) => *rows != wanted,
             _ => false,
         };
         if plan.must_find_rows && plan.statements.iter().zip(&changed).any(is_missed) {

@@ -12,7 +12,7 @@ use crate::error::{Result, code, patch, retry, stop};
 use crate::evolve::{Mapping, Planner};
 use crate::record::{Action, Change, Shape, TableName};
 use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
-use crate::sql::{Binding, Table, ValueList, alterations, creation};
+use crate::sql::{Binding, Spelling, Table, ValueList, alterations, creation};
 use crate::target::{CopyEvent, Defect, Likeness, Target, writes_to_source};
 use crate::types::Engine;
 
@@ -27,6 +27,8 @@ pub(super) struct Tables {
     described: HashMap<TableName, Arc<Table>>,
     /// The cached mapping from record columns to target columns, by `Shape::id`.
     bindings: HashMap<u64, Arc<Binding>>,
+    /// The kinds of characters that a foreign key's text columns may hold, by table and column name.
+    pub(super) spellings: HashMap<TableName, HashMap<String, Spelling>>,
     /// Whether a transaction has committed since a target table's definition was cached. Another
     /// session may then have altered the table.
     pub(super) may_be_outdated: bool,
@@ -40,7 +42,7 @@ impl Tables {
     }
 
     pub(super) fn forget(&mut self) {
-        (self.described, self.bindings) = Default::default();
+        (self.described, self.bindings, self.spellings) = Default::default();
     }
 }
 

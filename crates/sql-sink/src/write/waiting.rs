@@ -22,12 +22,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Entry;
 use super::apply::Applier;
-use crate::error::{Result, bad_record, code, stop};
-use crate::record::{Action, Row, TableName};
-use crate::sql::whole_row::{self, Values};
+use crate::error::{Result, bad_record, code, patch, stop};
+use crate::record::{Action, Row, Shape, TableName};
+use crate::sql::whole_row::{self, Listing, Values};
 use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
 use crate::target::{Cleanup, CopyEvent, CopyName, Violation};
-use crate::types::SqlType;
+use crate::types::{Engine, SqlType};
 
 /// The maximum total size in bytes of the rows that are postponed after a unique violation.
 const MAX_BYTES: usize = 64 << 20;
@@ -51,6 +51,9 @@ struct RowId {
     copy: TableName,
     /// The row's key values. For a table without a key, all of the row's values.
     key: Values,
+    /// A number that distinguishes equal rows without a key. It counts from 0.
+    #[serde(default)]
+    nth: usize,
 }
 
 impl RowId {
@@ -59,7 +62,7 @@ impl RowId {
             [] => binding.values(row, 0..row.len()),
             key => binding.values(row, key.iter().copied()),
         };
-        Self { copy: binding.shape.copy_name().table, key }
+        Self { copy: binding.shape.copy_name().table, key, nth: 0 }
     }
 }
 
@@ -78,6 +81,9 @@ struct WaitingRow {
     /// The table's id in `highwater_snapshot_keys`, where snapshots track its rows. `None` for a
     /// table without a key.
     snapshot_id: Option<i64>,
+    /// The list of the row's partition, if the row must be added to one.
+    #[serde(default)]
+    listing: Option<Listing>,
     /// The topic offset of the last record that changed this row.
     offset: i64,
     /// The last record that changed this row. `None` if the postponed row was loaded from the
@@ -146,18 +152,36 @@ impl Waiting {
         self.rows.insert(id, row);
     }
 
+    /// Returns the identity of the last waiting row that has the key of `id`.
+    fn last_copy(&self, id: RowId) -> Option<RowId> {
+        let end = RowId { nth: usize::MAX, ..id.clone() };
+        self.rows.range(id..end).next_back().map(|(id, _)| id.clone())
+    }
+
+    /// Adds the new version of a row. It replaces a row with the same key, but equal rows without a
+    /// key wait together.
+    fn add_version(&mut self, binding: &Binding, new: &Row, row: WaitingRow) {
+        let mut id = RowId::of(binding, new);
+        if binding.shape.key.is_empty() {
+            id.nth = self.last_copy(id.clone()).map_or(0, |last| last.nth + 1);
+        }
+        self.add(id, row);
+    }
+
     fn take(&mut self, id: &RowId) -> Option<WaitingRow> {
         let row = self.rows.remove(id)?;
         (self.bytes, self.is_changed) = (self.bytes - row.bytes(), true);
         Some(row)
     }
 
-    /// Discards a table's postponed rows. Called when the table is truncated or its snapshot
-    /// begins.
-    pub(super) fn discard(&mut self, binding: &Binding) {
-        let copy = binding.shape.copy_name().table;
-        let ids: Vec<_> = self.rows.keys().filter(|id| id.copy == copy).cloned().collect();
-        ids.iter().for_each(|id| drop(self.take(id)));
+    /// Removes the rows that satisfy a condition, and returns the names of their copies.
+    fn remove(&mut self, condition: impl Fn(&RowId, &WaitingRow) -> bool) -> Vec<CopyName> {
+        let chosen = self.rows.iter().filter(|(id, row)| condition(id, row));
+        let ids: Vec<_> = chosen.map(|(id, _)| id.clone()).collect();
+        let name = |id: RowId| Some(CopyName { source: self.take(&id)?.source, table: id.copy });
+        let mut names: Vec<_> = ids.into_iter().filter_map(name).collect();
+        names.dedup_by(|first, second| first.table == second.table);
+        names
     }
 
     /// Returns true if a postponed row of the child table may have a foreign key to one of the rows
@@ -174,7 +198,7 @@ impl Waiting {
         let Some((binding, action)) = change else { return false };
         let new = action.row().filter(|_| !binding.shape.key.is_empty());
         let mut rows = old_row(binding, action).into_iter().chain(new);
-        rows.any(|row| self.rows.contains_key(&RowId::of(binding, row)))
+        rows.any(|row| self.last_copy(RowId::of(binding, row)).is_some())
     }
 
     /// Applies a change to the postponed rows in memory. Returns false if the change must also be
@@ -184,8 +208,8 @@ impl Waiting {
         let (has_key, Some(new)) = (!binding.shape.key.is_empty(), action.row()) else {
             return false;
         };
-        let old = old_row(binding, action).and_then(|old| self.take(&RowId::of(binding, old)));
-        let Some(mut row) = old else {
+        let old = old_row(binding, action).and_then(|old| self.last_copy(RowId::of(binding, old)));
+        let Some(mut row) = old.and_then(|old| self.take(&old)) else {
             // The change moves another row to the key of a waiting row, which is therefore stale.
             self.take(&RowId::of(binding, new));
             return false;
@@ -195,7 +219,7 @@ impl Waiting {
         }
         row.values.extend(binding.values(new, 0..new.len()));
         let row = WaitingRow { offset: entry.record.offset, entry: Some(entry.clone()), ..row };
-        self.add(RowId::of(binding, new), row);
+        self.add_version(binding, new, row);
         true
     }
 
@@ -277,16 +301,12 @@ impl Applier {
         };
         let (id, has_key) = (RowId::of(binding, new), !binding.shape.key.is_empty());
         let is_partial = binding.values(new, binding.written()).len() < binding.written().count();
-        if waiting.bytes > MAX_BYTES
-            || binding.list.is_some()
-            || waiting.rows.contains_key(&id)
-            || !has_key && (is_partial || binding.has_own_columns())
-        {
+        if waiting.bytes > MAX_BYTES || !has_key && (is_partial || binding.has_own_columns()) {
             return Ok(false);
         }
         let old = old_row(binding, action);
         let mut previous = old.filter(|_| !has_key).map(|old| binding.values(old, 0..old.len()));
-        let keys = old.map(|old| RowId::of(binding, old).key).into_iter().chain([id.key.clone()]);
+        let keys = old.map(|old| RowId::of(binding, old).key).into_iter().chain([id.key]);
         let mut keys: Vec<_> = keys.filter(|_| has_key).collect();
         keys.dedup();
         for key in &keys {
@@ -317,11 +337,12 @@ impl Applier {
             values,
             previous,
             snapshot_id: self.snapshot_keys(binding).filter(|_| has_key).map(|keys| keys.table_id),
+            listing: Listing::of(binding),
             offset: entry.record.offset,
             entry: Some(entry.clone()),
         };
         if let Some(waiting) = &mut self.waiting {
-            waiting.add(id, row);
+            waiting.add_version(binding, new, row);
         }
         self.counts.rows += 1;
         Ok(true)
@@ -336,22 +357,18 @@ impl Applier {
             return Ok(());
         };
         let (old_id, new_id) = (RowId::of(binding, old), RowId::of(binding, after));
-        if old_id == new_id || !waiting.rows.contains_key(&old_id) {
+        if binding.shape.key.is_empty() || old_id == new_id || !waiting.rows.contains_key(&old_id) {
             return Ok(());
-        }
-        let conflict = || {
-            bad_record(format!("two rows of table {} violate a unique index", binding.table.name))
-        };
-        if binding.shape.key.is_empty() {
-            // Equal rows without a key have one identity, so one of them would be lost.
-            return if waiting.rows.contains_key(&new_id) { Err(conflict()) } else { Ok(()) };
         }
         let sql = whole_row::select(self.settings.engine(), &binding.table, &new_id.key);
         let is_occupied = self.target.query(&sql).await?.iter().any(|fields| {
             has_exact_key(&binding.table, &whole_row::parse(&binding.table, fields), &new_id.key)
         });
         if is_occupied && !self.take_out(binding, vec![after]).await? {
-            return Err(conflict());
+            let table = &binding.table.name;
+            return Err(bad_record(format!(
+                "table {table} has another row with the new key, which a foreign key or trigger keeps there"
+            )));
         }
         Ok(())
     }
@@ -367,8 +384,48 @@ impl Applier {
         Err(stop(
             code::TABLE,
             "rows wait in the target for a unique value, and this task cannot insert them",
-            "set unique.checks.deferred=true, and tasks.max to the number of partitions",
+            format!(
+                "restore the settings under which they wait: {}. If the topics have several partitions, also \
+                 set tasks.max to their number",
+                patch("unique.checks.deferred=true write.mode=mirror insert.mode=upsert")
+            ),
         ))
+    }
+
+    /// Discards the waiting rows of a table that is truncated, or whose snapshot begins. Returns true
+    /// if there were any.
+    pub(super) fn discard_waiting(&mut self, binding: &Binding) -> bool {
+        let copy = binding.shape.copy_name().table;
+        self.waiting.as_mut().is_some_and(|all| !all.remove(|id, _| id.copy == copy).is_empty())
+    }
+
+    /// Inserts the waiting rows before a schema change, which can rename their tables and columns.
+    /// A row of the changed table that cannot be inserted is discarded, and its table is reported.
+    pub(super) async fn release_waiting(&mut self, shape: &Shape) -> Result<()> {
+        let Some(waiting) = self.waiting.as_ref().filter(|all| !all.rows.is_empty()) else {
+            return Ok(());
+        };
+        let (ids, mut tables) = (Vec::from_iter(waiting.rows.keys().cloned()), HashMap::new());
+        if self.settings.engine() == Engine::Postgres {
+            self.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
+        }
+        for id in ids {
+            self.retry(&id, false, &mut tables).await?;
+        }
+        let root = shape.identity.as_ref().and_then(|identity| identity.root.as_deref());
+        let mut changed = Vec::new();
+        for shape in [shape].into_iter().chain(root) {
+            let id = shape.identity.as_ref().map(|identity| &identity.table_id);
+            let mapping = id.and_then(|id| self.mappings.get(id));
+            changed.extend(mapping.map(|mapping| mapping.table.clone()));
+            changed.push(shape.table.clone());
+        }
+        let lost =
+            self.waiting.as_mut().map(|all| all.remove(|_, row| changed.contains(&row.table)));
+        for name in lost.unwrap_or_default() {
+            self.target.note_named(name, CopyEvent::Unfilled).await?;
+        }
+        self.store_waiting().await
     }
 
     /// Deletes rows without changing any other table. Returns false if the target does not allow that.
@@ -386,7 +443,10 @@ impl Applier {
         self.target.execute(SAVE).await?;
         let is_suspended = binding.table.is_linked && self.suspend_foreign_keys().await?;
         let is_removed = match self.target.clean_up(&settings, &cleanup).await {
-            Err(error) if error.retry == Retry::Never => self.target.execute(UNDO).await.is_err(),
+            Err(error) if error.retry == Retry::Never => {
+                self.target.execute(UNDO).await?;
+                false
+            }
             removed => removed.map(|_| true)?,
         };
         if is_suspended {
@@ -443,8 +503,15 @@ impl Applier {
         };
         let engine = self.settings.engine();
         let kept = row.snapshot_id.and_then(|it| whole_row::keep(engine, table, &id.key, it));
-        let statements = [whole_row::insert(engine, table, &row.values)].into_iter().chain(kept);
-        let Some(error) = self.try_to_insert(statements.collect()).await? else { return Ok(()) };
+        let insertion = |values: &Values, key: &Values| {
+            let listed = row.listing.as_ref().map(|list| list.addition(engine, table, key));
+            [whole_row::insert(engine, table, values)].into_iter().chain(listed).collect::<Vec<_>>()
+        };
+        let mut statements = insertion(&row.values, &id.key);
+        statements.extend(kept);
+        self.tables.spellings.remove(&row.table);
+        let Some(error) = self.try_to_insert(&statements).await? else { return Ok(()) };
+        let restoration = row.previous.as_ref().map(|previous| insertion(previous, previous));
         if Violation::of(&error) == Some(Violation::Unique)
             && (!is_past || self.target.copy_state(&id.copy).await?.has_snapshot())
         {
@@ -460,23 +527,39 @@ impl Applier {
             None => bad_record(format!("in table {}, {}", row.table, error.what)),
         };
         self.reject(&entry, error).await?;
-        let restored = row.previous.map(|previous| whole_row::insert(engine, table, &previous));
-        if self.try_to_insert(restored.into_iter().collect()).await?.is_some() {
+        if self.try_to_insert(&restoration.unwrap_or_default()).await?.is_some() {
             self.target.note_named(name, CopyEvent::MissedChange).await?;
         }
         Ok(())
     }
 
-    /// Runs `statements` atomically. If the target rejects one, rolls back all of them and returns
-    /// the target's error.
-    async fn try_to_insert(&mut self, statements: Vec<String>) -> Result<Option<ConnectorError>> {
-        let all = [SAVE.to_owned()].into_iter().chain(statements).chain([RELEASE.to_owned()]);
-        match self.target.run(&all.map(Statement::from).collect::<Vec<_>>()).await {
+    /// Runs the statements that insert a row, without foreign key checks if they fail otherwise and
+    /// the settings allow that. Returns the target's error if it rejects the row.
+    async fn try_to_insert(&mut self, statements: &[String]) -> Result<Option<ConnectorError>> {
+        let error = self.try_statements(statements).await?;
+        if error.as_ref().and_then(Violation::of) != Some(Violation::ForeignKey)
+            || !self.suspend_foreign_keys().await?
+        {
+            return Ok(error);
+        }
+        let error = self.try_statements(statements).await?;
+        self.counts.unchecked += u64::from(error.is_none());
+        self.target.resume_foreign_keys().await.map(|()| error)
+    }
+
+    /// Runs statements, or none of them. Returns the target's error if it rejects one.
+    pub(super) async fn try_statements(
+        &mut self,
+        statements: &[String],
+    ) -> Result<Option<ConnectorError>> {
+        let all = [SAVE].into_iter().chain(statements.iter().map(String::as_str)).chain([RELEASE]);
+        let all: Vec<_> = all.map(|sql| Statement::from(sql.to_owned())).collect();
+        match self.target.run(&all).await {
             Err(error) if error.retry == Retry::Never => {
                 let undo = [UNDO, RELEASE].map(|sql| sql.to_owned().into());
                 self.target.run(&undo).await.map(|_| Some(error))
             }
-            inserted => inserted.map(|_| None),
+            ran => ran.map(|_| None),
         }
     }
 }

@@ -13,7 +13,7 @@ use super::progress::Progress;
 use super::waiting::Waiting;
 use crate::error::{Result, code, retry};
 use crate::settings::Settings;
-use crate::target::{Checkpoints, Target};
+use crate::target::{Checkpoints, Target, Violation};
 use crate::types::Engine;
 
 /// The maximum size of the records in one batch, and in the queue, in bytes.
@@ -29,6 +29,9 @@ const IDLE_CHECK: Duration = Duration::from_secs(5);
 /// The number of attempts at a transaction that meets deadlocks, before the task restarts with a
 /// backoff.
 const ATTEMPTS: u32 = 3;
+
+/// Runs PostgreSQL's deferred checks, and defers no further ones in the transaction.
+const CHECK_CONSTRAINTS: &str = "SET CONSTRAINTS ALL IMMEDIATE";
 
 /// A group of queued records, with the semaphore permit that reserves their space in the writer's
 /// queue.
@@ -243,12 +246,23 @@ impl Writer {
     }
 
     async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
-        let (mut attempt, mut stopped) = (1, None);
+        let (mut attempt, mut stopped, mut is_immediate) = (1, None, false);
         loop {
             if !self.is_open {
                 self.applier.begin().await?;
             }
-            let Err((at, error)) = self.applier.apply(&batch).await else { break };
+            if is_immediate {
+                self.applier.target.execute(CHECK_CONSTRAINTS).await?;
+            }
+            let Err((at, error)) = self.applier.apply(&batch).await else {
+                if is_immediate || !self.violates_deferred_constraint(&batch).await? {
+                    break;
+                }
+                // Only an immediate check shows which row must wait, or be written without checks.
+                self.applier.target.execute("ROLLBACK").await?;
+                is_immediate = true;
+                continue;
+            };
             if self.is_open || error.code == code::CONNECTION || stopped.is_some() {
                 return Err(error);
             }
@@ -271,6 +285,27 @@ impl Writer {
             self.commit().await?;
         }
         stopped.map_or(Ok(()), Err)
+    }
+
+    /// Returns true if a PostgreSQL transaction that holds only `batch` could not commit, because
+    /// of a deferred constraint that the settings let the sink get past.
+    async fn violates_deferred_constraint(&mut self, batch: &[Entry]) -> Result<bool> {
+        let settings = &self.applier.settings;
+        let (may_wait, may_suspend) =
+            (self.applier.waiting.is_some(), settings.suspends_foreign_keys);
+        let is_checked = settings.engine() == Engine::Postgres && settings.checks_foreign_keys;
+        let is_whole = !self.is_open && batch.last().is_none_or(|entry| entry.is_boundary);
+        if !(is_checked && is_whole && (may_wait || may_suspend)) {
+            return Ok(false);
+        }
+        let Err(error) = self.applier.target.execute(CHECK_CONSTRAINTS).await else {
+            return Ok(false);
+        };
+        match Violation::of(&error) {
+            Some(Violation::Unique) if may_wait => Ok(true),
+            Some(Violation::ForeignKey) if may_suspend => Ok(true),
+            _ => Err(untolerated(error)),
+        }
     }
 
     fn advance(&mut self, batch: &[Entry]) {
