@@ -309,6 +309,9 @@ impl Comparison<'_> {
                         false => old.clone(),
                     };
                     column.is_nullable |= new.is_nullable && !table.key.contains(&old.name);
+                    if is_mysql && column.is_nullable {
+                        column.identity.clear();
+                    }
                     changes.extend(editor.alter_column(old, &column));
                 }
             }
@@ -359,7 +362,10 @@ impl Comparison<'_> {
                         && ["text", "numeric", "boolean", &new.base].contains(&&*old.declared)
                         || new.declared == old.declared
                 }
-                Engine::MySql => !old.collation.is_empty() && !new.collation.is_empty(),
+                Engine::MySql => {
+                    !old.collation.is_empty() && !new.collation.is_empty()
+                        || is_wider_integer(new, old)
+                }
             };
             if is_refined {
                 (column.declared, column.collation) = (new.declared.clone(), new.collation.clone());
@@ -378,8 +384,29 @@ impl Comparison<'_> {
             }
             changes.extend(editor.alter_column(old, &column));
         }
+        changes.extend(self.counter_indexes().into_iter().map(|index| editor.add_object(index)));
         changes.extend(generated);
         changes
+    }
+
+    /// Returns the indexes that MySQL must create in the statement that makes a column
+    /// auto-incrementing: the one that begins with the column and, to keep their order, those before it.
+    fn counter_indexes(&self) -> Vec<&Object> {
+        let Editor { target, table } = self.editor;
+        let is_new_counter = |new: &&Column| {
+            target.engine == Engine::MySql
+                && !new.identity.is_empty()
+                && table.key.first() != Some(&new.name)
+                && table.column(&new.name).is_some_and(|old| old.identity.is_empty())
+        };
+        let Some(counter) = self.wanted.columns.iter().find(is_new_counter) else {
+            return Vec::new();
+        };
+        let is_index = |own: &&Object| matches!(own.kind, ObjectKind::Index | ObjectKind::Unique);
+        let mut indexes: Vec<_> = self.missing_objects().filter(is_index).collect();
+        let needed = indexes.iter().position(|own| own.columns.first() == Some(&counter.name));
+        indexes.truncate(needed.map_or(0, |at| at + 1));
+        indexes
     }
 
     /// Returns the wanted indexes and constraints that the table lacks.
@@ -427,6 +454,13 @@ impl Comparison<'_> {
         }
         created
     }
+}
+
+/// Returns true if the MySQL column `new` has a signed integer type that is wider than that of `old`.
+fn is_wider_integer(new: &Column, old: &Column) -> bool {
+    // MariaDB adds a display width, as in `int(11)`.
+    let old = old.declared.split('(').next().unwrap_or_default();
+    matches!((old, new.declared.as_str()), ("smallint", "int") | ("smallint" | "int", "bigint"))
 }
 
 impl Created {

@@ -8,7 +8,7 @@ use highwater_database::ReadOnlySession;
 use super::changes::{Change, Comparison, Created, Editor};
 use super::dump::{self, Entry, Phase};
 use super::model::{Catalog, Omission, Other, Reason};
-use super::reader::Reader;
+use super::reader::{Reader, unreadable_catalog};
 use super::reconcile::{Scope, reconcile};
 use super::runner::Runner;
 use super::script::Script;
@@ -19,11 +19,18 @@ use crate::error::{Result, code, stop};
 use crate::record::{TableName, target_table};
 use crate::settings::Settings;
 use crate::target::Target;
+use crate::types::Engine;
 
-/// Lists the routines and views of a PostgreSQL database as `SCHEMA.NAME`.
-const ROUTINES_AND_VIEWS: &str = "SELECT nspname || '.' || proname FROM pg_proc \
-    JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname <> 'pg_catalog' \
-    UNION SELECT schemaname || '.' || viewname FROM pg_views";
+/// Lists the routines and views of a PostgreSQL database. Each row has the name, spelled as by
+/// [`Entry::replaceable_name`], and a hash of the definition.
+const ROUTINES_AND_VIEWS: &str = "
+    SELECT format('%s.%s(%s)', nspname, proname, oidvectortypes(proargtypes)),
+        encode(sha256(convert_to(pg_get_functiondef(p.oid), 'UTF8')), 'hex')
+    FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+    WHERE prokind IN ('f', 'p') AND nspname NOT IN ('pg_catalog', 'information_schema')
+    UNION ALL
+    SELECT format('%s.%s', schemaname, viewname), encode(sha256(convert_to(definition, 'UTF8')), 'hex')
+    FROM pg_views WHERE schemaname NOT IN ('pg_catalog', 'information_schema')";
 
 /// The stage of a replication pipeline at which the remaining indexes, constraints and other
 /// objects are created in the target.
@@ -112,11 +119,13 @@ impl Copier {
         !self.settings.checks_foreign_keys
     }
 
-    async fn source(&self, names: &[TableName]) -> Result<Source> {
+    async fn source_session(&self) -> Result<ReadOnlySession> {
         let missing = || stop(code::TABLE, "schema.source.url is not set", "set it");
-        let mut session =
-            read_only(self.settings.schema_copy.source.as_ref().ok_or_else(missing)?, "source")
-                .await?;
+        read_only(self.settings.schema_copy.source.as_ref().ok_or_else(missing)?, "source").await
+    }
+
+    async fn source(&self, names: &[TableName]) -> Result<Source> {
+        let mut session = self.source_session().await?;
         let mut reader = Reader::Separate(&mut session);
         let mut catalog = reader.empty_catalog().await?;
         reader.fill(&mut catalog, names).await?;
@@ -210,12 +219,41 @@ impl Copier {
         })
     }
 
+    /// Returns the names of the dump's routines and views that the target has with another definition.
+    async fn own_definitions(&self, entries: &[Entry]) -> Result<BTreeSet<String>> {
+        let names: BTreeSet<_> = entries.iter().filter_map(Entry::replaceable_name).collect();
+        let mut target = read_only(&self.settings.address, "target").await?;
+        let mut rows = Reader::Separate(&mut target).rows(ROUTINES_AND_VIEWS).await?;
+        rows.retain(|row| row.first().is_some_and(|name| names.contains(name)));
+        if !rows.is_empty() {
+            let mut source = self.source_session().await?;
+            let originals = Reader::Separate(&mut source).rows(ROUTINES_AND_VIEWS).await?;
+            rows.retain(|row| !originals.contains(row));
+        }
+        Ok(rows.into_iter().filter_map(|row| row.into_iter().next()).collect())
+    }
+
+    /// Returns the statement after which unqualified names find the tables of a MySQL database in a
+    /// PostgreSQL target. Returns `None` if the target has no schema of that name, or searches it.
+    ///
+    /// # Errors
+    /// If the target cannot be queried.
+    pub async fn search_path_statement(&self) -> Result<Option<String>, ConnectorError> {
+        // The schema is added at the end, because the first one has the sink's own tables.
+        let sql = format!(
+            "SELECT format('ALTER DATABASE %I SET search_path = %s, %I', current_database(),
+                 current_setting('search_path'), nspname)
+             FROM pg_namespace WHERE nspname = {} AND nspname <> ALL (current_schemas(false))",
+            Engine::Postgres.literal(&self.selection.database)
+        );
+        let mut target = read_only(&self.settings.address, "target").await?;
+        Ok(target.rows(&sql).await.map_err(unreadable_catalog)?.concat().pop())
+    }
+
     async fn store_pipeline(&self, runner: &mut Runner<'_>) -> Result<()> {
         let Pipeline { mut dumped, mut preexisting, .. } = runner.store().pipeline().await?;
         if let (Some(entries), None) = (&self.entries, &preexisting) {
-            let names: BTreeSet<_> = entries.iter().filter_map(Entry::replaceable_name).collect();
-            let existing = runner.target.query(ROUTINES_AND_VIEWS).await?.into_iter().flatten();
-            preexisting = Some(existing.filter(|name| names.contains(name)).collect());
+            preexisting = Some(self.own_definitions(entries).await?);
         }
         let can_block = |entry: &&Entry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)

@@ -1,7 +1,8 @@
 //! Translates literal and current-time column defaults between PostgreSQL and MySQL.
 
+use super::model::Column;
 use super::text::string_value;
-use crate::types::{ColumnType, Engine, SqlType, is_number};
+use crate::types::{ColumnType, Engine, SqlType, is_number, is_zero_date};
 
 const CURRENT_TIME: [&str; 7] = [
     "now",
@@ -15,8 +16,12 @@ const CURRENT_TIME: [&str; 7] = [
 
 /// A parsed column default, in a form that is independent of PostgreSQL's and MySQL's syntax.
 enum Value {
+    /// The current date and time, in the session's time zone.
     Now,
+    /// The current date and time in UTC.
+    UtcNow,
     Today,
+    TimeOfDay,
     Boolean(bool),
     Bits(String),
     Text(String),
@@ -32,7 +37,9 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         text.trim_end_matches(|letter: char| letter.is_ascii_digit() || "()".contains(letter));
     match call.to_ascii_lowercase().as_str() {
         name if CURRENT_TIME.contains(&name) => return Some(Value::Now),
+        "utc_timestamp" => return Some(Value::UtcNow),
         "current_date" | "curdate" => return Some(Value::Today),
+        "current_time" | "localtime" | "curtime" => return Some(Value::TimeOfDay),
         name @ ("true" | "false") => return Some(Value::Boolean(name == "true")),
         _ if is_number(text) => return Some(Value::Text(text.to_owned())),
         _ => {}
@@ -45,7 +52,26 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
         let literal = if text.starts_with('_') { &text[text.find('\'')?..] } else { text };
         return string_value(literal).map(Value::Text);
     }
+    let lower = text.to_ascii_lowercase();
+    let in_utc = lower.strip_suffix(" at time zone 'utc'::text");
+    if let Some(time) =
+        in_utc.or_else(|| lower.strip_prefix("timezone('utc'::text, ")?.strip_suffix(')'))
+    {
+        return matches!(parse(source, time)?, Value::Now).then_some(Value::UtcNow);
+    }
     let (literal, cast) = text.rsplit_once("::")?;
+    // PostgreSQL before 10 stored the current time in this form, and upgrades keep it.
+    match (literal, cast) {
+        ("('now'::text)", "date") => return Some(Value::Today),
+        ("('now'::text)", _) if cast.starts_with("timestamp") => return Some(Value::Now),
+        ("ARRAY[]", _) => return Some(Value::Text("{}".to_owned())),
+        _ => {}
+    }
+    // A literal has two casts after its column has changed from one character type to another.
+    let first_cast = ["::text)", "::character varying)"]
+        .iter()
+        .find_map(|end| literal.strip_prefix('(')?.strip_suffix(*end));
+    let literal = first_cast.unwrap_or(literal);
     let is_type =
         cast.chars().all(|letter| letter.is_alphanumeric() || " _.\"[](),".contains(letter));
     let value = string_value(&literal.replace('\\', r"\\"));
@@ -53,21 +79,54 @@ fn parse(source: Engine, default: &str) -> Option<Value> {
     value.or(number).filter(|_| is_type).map(Value::Text)
 }
 
-/// Returns the default for a target column of type `declared`, or `None` if it cannot be translated.
-pub(super) fn translate(default: &str, target: Engine, declared: &str) -> Option<String> {
+const fn is_date(kind: SqlType) -> bool {
+    matches!(kind, SqlType::Date | SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_))
+}
+
+/// Returns true if a MySQL column's default is a date that does not exist, such as `0000-00-00`.
+pub(super) fn is_zero(column: &Column) -> bool {
+    is_date(ColumnType::parse(Engine::MySql.into(), &column.declared).kind)
+        && string_value(&column.default).is_some_and(|text| is_zero_date(&text))
+}
+
+/// Returns true if a date or a number of one engine does not exist in the other.
+fn is_out_of_range(text: &str, kind: SqlType) -> bool {
+    let is_not_finite = ["infinity", "-infinity", "nan"].contains(&&*text.to_ascii_lowercase());
+    (is_date(kind) || kind.is_numeric()) && is_not_finite
+        || is_date(kind) && (is_zero_date(text) || text.ends_with(" BC"))
+}
+
+/// Translates the default of a source `column` for a target column of type `declared`. Returns
+/// `None` if it cannot be translated.
+pub(super) fn translate(column: &Column, target: Engine, declared: &str) -> Option<String> {
     let source = if target == Engine::MySql { Engine::Postgres } else { Engine::MySql };
     let kind = ColumnType::parse(target.into(), declared).kind;
     // MySQL's large types accept only an expression as their default.
     let is_large = target == Engine::MySql
         && ["text", "blob", "json"].iter().any(|end| declared.ends_with(end));
-    let literal = match (parse(source, default)?, kind) {
-        (Value::Now, SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits)) => {
+    let source_kind = ColumnType::parse(source.into(), &column.declared).kind;
+    let is_instant = matches!(source_kind, SqlType::ZonedTimestamp(_));
+    let literal = match (parse(source, &column.default)?, kind) {
+        // MySQL's copy of a timestamp with a zone is in UTC, whatever the session's time zone.
+        (Value::Now, SqlType::Timestamp(digits)) if is_instant => {
+            format!("(UTC_TIMESTAMP({digits}))")
+        }
+        (Value::UtcNow, SqlType::Timestamp(digits)) => match target {
+            Engine::MySql => format!("(UTC_TIMESTAMP({digits}))"),
+            Engine::Postgres => format!("(CURRENT_TIMESTAMP({digits}) AT TIME ZONE 'UTC')"),
+        },
+        (Value::TimeOfDay, SqlType::Time(digits)) => format!("(CURRENT_TIME({digits}))"),
+        // MySQL's time has become an interval.
+        (Value::TimeOfDay, SqlType::Interval(digits)) => format!("LOCALTIME({digits})::interval"),
+        (Value::Now, SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits))
+        | (Value::UtcNow, SqlType::ZonedTimestamp(digits)) => {
             format!("CURRENT_TIMESTAMP({digits})")
         }
         (Value::Now | Value::Today, SqlType::Date) | (Value::Today, SqlType::Timestamp(_)) => {
             "(CURRENT_DATE)".to_owned()
         }
-        (Value::Now | Value::Today, _) => return None,
+        (Value::Now | Value::UtcNow | Value::Today | Value::TimeOfDay, _) => return None,
+        (Value::Text(text), _) if is_out_of_range(&text, kind) => return None,
         (Value::Boolean(value), _) => format!("'{}'", u8::from(value)),
         (Value::Bits(bits) | Value::Text(bits), SqlType::Bits(length)) => {
             let is_binary = bits.chars().all(|digit| matches!(digit, '0' | '1'));
@@ -108,8 +167,16 @@ mod tests {
             ("(_utf8mb4'a')", Postgres, "text", Some("E'a'")),
             ("b'1'", Postgres, "bit(3)", Some("b'001'")),
             ("uuid()", Postgres, "text", None),
+            ("('now'::text)::date", MySql, "date", Some("(CURRENT_DATE)")),
+            ("timezone('utc'::text, now())", MySql, "datetime(3)", Some("(UTC_TIMESTAMP(3))")),
+            ("timezone('cet'::text, now())", MySql, "datetime(3)", None),
+            ("('a'::character varying)::text", MySql, "longtext", Some("('a')")),
+            ("('a'::text || 'b'::text)::character varying", MySql, "longtext", None),
+            ("'infinity'::date", MySql, "date", None),
+            ("'0000-00-00'", Postgres, "date", None),
         ] {
-            assert_eq!(translate(default, target, declared).as_deref(), expected, "{default}");
+            let column = Column { default: default.to_owned(), ..Column::default() };
+            assert_eq!(translate(&column, target, declared).as_deref(), expected, "{default}");
         }
     }
 }

@@ -50,14 +50,10 @@ impl Entry {
         )
     }
 
-    /// Returns `SCHEMA.NAME` of a routine or view, without a routine's arguments.
+    /// Returns `SCHEMA.NAME` of a view, or `SCHEMA.NAME(ARGUMENT TYPES)` of a routine.
     pub(super) fn replaceable_name(&self) -> Option<String> {
-        let name = match self.kind.as_str() {
-            "FUNCTION" | "PROCEDURE" => self.name.rsplit_once('(')?.0,
-            "VIEW" => self.name.as_str(),
-            _ => return None,
-        };
-        Some(format!("{}.{name}", self.schema))
+        matches!(self.kind.as_str(), "FUNCTION" | "PROCEDURE" | "VIEW")
+            .then(|| format!("{}.{}", self.schema, self.name))
     }
 
     /// Returns an `Omission` which reports that this object was not created, because the target

@@ -5,7 +5,8 @@
 //! compares the two catalogs and so needs no stored progress.
 //!
 //! - `reader`, `read_postgres`, `read_mysql` and `dump` read definitions into `model`.
-//! - `wanted`, `defaults`, `prerequisites`, `changes` and `script` plan statements, without I/O.
+//! - `wanted`, `objects`, `links`, `defaults`, `prerequisites`, `changes` and `script` plan
+//!   statements, without I/O.
 //! - `runner` runs them, and `store` records what Highwater has created.
 //! - `obstacles` finds what to remove when the target rejects a record or a migration.
 
@@ -14,7 +15,9 @@ mod copier;
 mod defaults;
 mod dump;
 mod follower;
+mod links;
 mod model;
+mod objects;
 mod obstacles;
 mod prerequisites;
 mod read_mysql;

@@ -113,6 +113,11 @@ pub(super) struct Column {
 }
 
 impl Column {
+    /// Returns true for an auto-increment, identity or serial column.
+    pub(super) fn has_counter(&self) -> bool {
+        !self.identity.is_empty() || self.default.starts_with("nextval(")
+    }
+
     /// Returns the definition for `CREATE TABLE`, `ADD COLUMN` or MySQL's `MODIFY`.
     pub(super) fn definition(&self, engine: Engine) -> String {
         let null = match (self.is_nullable, engine) {
@@ -206,8 +211,8 @@ pub(super) struct Prerequisite {
     pub(super) kind: String,
     pub(super) schema: String,
     pub(super) name: String,
-    /// The number of a function's arguments.
-    pub(super) arguments: u32,
+    /// The types of a function's arguments, separated by commas.
+    pub(super) arguments: String,
     /// The names by which SQL definitions refer to this object. An extension has one name for each
     /// object that it contains.
     pub(super) references: Vec<String>,
@@ -218,9 +223,13 @@ pub(super) struct Prerequisite {
 
 impl Prerequisite {
     pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.has_name_of(other) && self.arguments == other.arguments
+    }
+
+    /// Returns true if both have the same kind and qualified name, as overloaded functions do.
+    pub(super) fn has_name_of(&self, other: &Self) -> bool {
         self.kind == other.kind
             && self.name == other.name
-            && self.arguments == other.arguments
             && (self.schema == other.schema || self.kind == "extension")
     }
 }

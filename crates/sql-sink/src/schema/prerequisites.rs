@@ -45,18 +45,21 @@ impl Relocation {
                 .filter(|schema| ***schema != own.schema && own.kind != "extension")
             {
                 own.schema.clone_from(schema);
-                let reference = match target.prerequisites.iter().find(|known| known.is_same(&own))
-                {
-                    Some(known) => known.references.concat(),
-                    None => format!("{}.{}", ENGINE.quoted(schema), ENGINE.quoted(&own.name)),
-                };
+                let reference =
+                    match target.prerequisites.iter().find(|known| known.has_name_of(&own)) {
+                        Some(known) => known.references.concat(),
+                        None => format!("{}.{}", ENGINE.quoted(schema), ENGINE.quoted(&own.name)),
+                    };
                 relocation.moved.insert(own.references.concat(), reference.clone());
                 own.references = vec![reference];
             }
             relocation.prerequisites.push(own);
         }
-        let moved =
-            |own: &Prerequisite| Prerequisite { sql: relocation.apply(&own.sql), ..own.clone() };
+        let moved = |own: &Prerequisite| Prerequisite {
+            sql: relocation.apply(&own.sql),
+            arguments: relocation.apply(&own.arguments),
+            ..own.clone()
+        };
         let prerequisites = relocation.prerequisites.iter().map(moved).collect();
         Self { prerequisites, ..relocation }
     }

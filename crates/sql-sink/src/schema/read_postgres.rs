@@ -147,10 +147,10 @@ pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequ
         (collate("o.typcollation", "100"), collate("attcollation", "100"));
     let labels = labels("o.oid");
     let query = format!(
-        "SELECT 'schema' AS kind, ''::name AS schema, nspname AS name, 0 AS arguments, NULL::json AS references,
+        "SELECT 'schema' AS kind, ''::name AS schema, nspname AS name, '' AS arguments, NULL::json AS references,
             NULL::text AS sql, NULL::json AS labels FROM pg_namespace WHERE {IS_USER_SCHEMA}
         UNION ALL
-        SELECT 'extension', nspname, extname, 0,
+        SELECT 'extension', nspname, extname, '',
             (SELECT json_agg(DISTINCT CASE WHEN extname ~ '^btree_' THEN 'USING ' || substr(extname, 7) ELSE
                 quote_ident(nspname) || '.' || quote_ident(coalesce(typname, proname, opcname)) END)
              FROM pg_depend LEFT JOIN pg_type t ON classid = 'pg_type'::regclass AND t.oid = objid
@@ -161,7 +161,7 @@ pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequ
             format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %I CASCADE', extname, nspname), NULL
         FROM pg_extension o JOIN pg_namespace n ON n.oid = extnamespace
         UNION ALL
-        SELECT 'type', nspname, typname, 0, json_build_array(o.oid::regtype::text), CASE typtype
+        SELECT 'type', nspname, typname, '', json_build_array(o.oid::regtype::text), CASE typtype
             WHEN 'e' THEN format('CREATE TYPE %s AS ENUM (%s)', o.oid::regtype, (SELECT
                 string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = o.oid))
             WHEN 'd' THEN concat('CREATE DOMAIN ', o.oid::regtype, ' AS ', format_type(typbasetype, typtypmod), {own_collation},
@@ -175,19 +175,19 @@ pub(super) async fn prerequisites(reader: &mut Reader<'_>) -> Result<Vec<Prerequ
                 FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped)) END, {labels}
         FROM pg_type o JOIN pg_namespace n ON n.oid = typnamespace WHERE typtype IN ('e', 'd', 'r', 'c') AND {types}
         UNION ALL
-        SELECT 'function', nspname, proname, pronargs, json_build_array(format('%I.%I', nspname, proname)),
+        SELECT 'function', nspname, proname, oidvectortypes(proargtypes), json_build_array(format('%I.%I', nspname, proname)),
             pg_get_functiondef(o.oid), NULL
         FROM pg_proc o JOIN pg_namespace n ON n.oid = pronamespace
         WHERE prokind = 'f' AND prorettype <> 'trigger'::regtype AND {functions}
         UNION ALL
-        SELECT 'collation', nspname, collname, 0, json_build_array(format('%I.%I', nspname, collname)),
+        SELECT 'collation', nspname, collname, '', json_build_array(format('%I.%I', nspname, collname)),
             format('CREATE COLLATION %I.%I (PROVIDER = %s, LOCALE = %L, DETERMINISTIC = %s)', nspname, collname,
                 CASE collprovider WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
                 coalesce(to_jsonb(o) ->> 'colllocale', to_jsonb(o) ->> 'colliculocale', collcollate::text),
                 collisdeterministic::text), NULL
         FROM pg_collation o JOIN pg_namespace n ON n.oid = collnamespace WHERE {collations}
         UNION ALL
-        SELECT 'sequence', nspname, relname, 0, json_build_array(o.oid::regclass::text),
+        SELECT 'sequence', nspname, relname, '', json_build_array(o.oid::regclass::text),
             format('CREATE SEQUENCE %s AS %s %s', o.oid::regclass, seqtypid::regtype, {SEQUENCE_OPTIONS}), NULL
         FROM pg_sequence JOIN pg_class o ON o.oid = seqrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE {sequences}
         ORDER BY 1, 2, 3, 6"
@@ -210,14 +210,21 @@ pub(super) async fn others(reader: &mut Reader<'_>) -> Result<Vec<Other>> {
             format('%I.%I', nspname, proname), NULL, CASE WHEN prokind <> 'a' THEN pg_get_functiondef(o.oid) END
         FROM pg_proc o JOIN pg_namespace n ON n.oid = pronamespace WHERE {functions}
         UNION ALL
-        SELECT kind, name || ' of ' || c.oid::regclass, {table}, definition FROM (
+        SELECT kind, name || ' of ' || relation::regclass, {table}, definition FROM (
             SELECT 'trigger' AS kind, tgname AS name, tgrelid AS relation, pg_get_triggerdef(oid) AS definition
-            FROM pg_trigger WHERE NOT tgisinternal
+            FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0
+            UNION ALL SELECT 'index', i.relname, indrelid, pg_get_indexdef(indexrelid)
+            FROM pg_index JOIN pg_class i ON i.oid = indexrelid JOIN pg_class p ON p.oid = indrelid
+            WHERE p.relispartition AND NOT i.relispartition
+            UNION ALL SELECT CASE contype WHEN 'c' THEN 'check constraint' ELSE 'foreign key' END, conname, conrelid,
+                pg_get_constraintdef(k.oid) FROM pg_constraint k JOIN pg_class p ON p.oid = conrelid
+            WHERE p.relispartition AND contype IN ('c', 'f') AND conislocal AND conparentid = 0
             UNION ALL SELECT 'rule', rulename, ev_class, pg_get_ruledef(oid) FROM pg_rewrite WHERE rulename <> '_RETURN'
             UNION ALL SELECT 'policy', polname, polrelid, pg_get_expr(coalesce(polqual, polwithcheck), polrelid) FROM pg_policy
             UNION ALL SELECT 'inheritance', p.relname, inhrelid, format('INHERITS (%s)', inhparent::regclass)
             FROM pg_inherits JOIN pg_class p ON p.oid = inhparent AND relkind = 'r') attached
-        JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
+        JOIN pg_class c ON c.oid = coalesce(pg_partition_root(relation)::oid, relation)
+        JOIN pg_namespace n ON n.oid = relnamespace
         UNION ALL
         SELECT 'event trigger', evtname, NULL, format('ON %s EXECUTE FUNCTION %s', evtevent, evtfoid::regprocedure)
         FROM pg_event_trigger

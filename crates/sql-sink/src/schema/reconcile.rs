@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use highwater_database::ReadOnlySession;
 
 use super::changes::{Change, Comparison, Editor};
+use super::links::Links;
 use super::model::{Catalog, ObjectKind, Omission, Reason, Table};
+use super::objects::SharedNames;
 use super::prerequisites::{Relocation, creations, new_labels};
 use super::reader::Reader;
 use super::runner::Runner;
@@ -64,7 +66,20 @@ impl<'a> Translator<'a> {
             WriteMode::Mirror if !settings.is_exact_copy() => WriteMode::SoftDelete,
             mode => mode,
         };
-        Self { source, target, names, relocation, is_full, write_mode, has_column_rules }
+        let translates_keys =
+            source.engine != target.engine && is_full && write_mode == WriteMode::Mirror;
+        Self {
+            source,
+            target,
+            names,
+            relocation,
+            is_full,
+            write_mode,
+            has_column_rules,
+            zero_dates: settings.rules.zero_dates,
+            links: if translates_keys { Links::new(source) } else { Links::default() },
+            shared_names: SharedNames::new(source, target.engine, names),
+        }
     }
 }
 

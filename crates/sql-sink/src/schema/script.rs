@@ -61,14 +61,19 @@ impl Script {
             let created = Created { source: source.name.clone(), ..Created::default() };
             let comparison =
                 Comparison { editor, wanted: &wanted.table, created: &created, delivered: &[] };
-            script.after.extend(comparison.columns());
+            let columns = comparison.columns();
+            script.after.extend_from_slice(&columns);
             for object in comparison.missing_objects() {
+                let addition = editor.add_object(object);
+                if columns.iter().any(|earlier| earlier.text == addition.text) {
+                    continue;
+                }
                 let list = if object.kind == ObjectKind::ForeignKey {
                     &mut foreign_keys
                 } else {
                     &mut script.after
                 };
-                list.push(editor.add_object(object));
+                list.push(addition);
             }
             if is_created_early {
                 script.tables.push(comparison.claimed());
@@ -112,8 +117,15 @@ impl Script {
             && translator.write_mode == WriteMode::Mirror
             && !translator.has_column_rules
             && names.iter().all(keeps_name);
+        // A sequence that numbers one column is translated, or reported, with that column.
+        let is_counter = |other: &Other| {
+            let call = format!("nextval('{}'::regclass)", other.name.replace('\'', "''"));
+            let columns = source.tables.iter().flat_map(|table| &table.columns);
+            other.kind == "sequence" && columns.filter(|column| column.default == call).count() == 1
+        };
         let is_wanted = |other: &&Other| {
             other.table.as_ref().is_none_or(|table| names.contains_key(table))
+                && !is_counter(other)
                 && !created.contains(&translator.relocation.apply(&other.name))
         };
         for Other { kind, name, definition, sql_mode, .. } in others.iter().filter(is_wanted) {

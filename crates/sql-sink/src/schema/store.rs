@@ -21,8 +21,8 @@ pub(super) struct Pipeline {
     pub(super) has_all_columns: bool,
     /// The objects that Highwater created from `pg_dump` output, each as `KIND SCHEMA.NAME`.
     pub(super) dumped: BTreeSet<String>,
-    /// The routines and views, as `SCHEMA.NAME`, that the target had before the dump was applied.
-    /// They are never replaced.
+    /// The routines and views, by `Entry::replaceable_name`, that the target had with another
+    /// definition before the dump was applied. They are never replaced.
     pub(super) preexisting: Option<BTreeSet<String>>,
 }
 

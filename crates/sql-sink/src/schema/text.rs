@@ -93,7 +93,12 @@ pub(super) fn short_name(name: &str) -> String {
     if name.len() <= 63 {
         return name.to_owned();
     }
-    let digest = base16ct::lower::encode_string(&Sha256::digest(name)[..4]);
+    distinct_name(name, name)
+}
+
+/// Returns `name` with a hash of `identity` appended, in at most 63 bytes.
+pub(super) fn distinct_name(name: &str, identity: &str) -> String {
+    let digest = base16ct::lower::encode_string(&Sha256::digest(identity)[..4]);
     format!("{}_{digest}", &name[..name.floor_char_boundary(54)])
 }
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use highwater_database::conversion::ZeroDates;
+
 use super::defaults;
-use super::model::{Catalog, Column, Object, ObjectKind, Omission, Prerequisite, Reason, Table};
+use super::links::Links;
+use super::model::{Catalog, Column, Omission, Prerequisite, Reason, Table};
+use super::objects::SharedNames;
 use super::prerequisites::Relocation;
-use super::text::{mentions, short_name};
+use super::text::{mentions, short_name, words};
 use crate::record::TableName;
 use crate::settings::WriteMode;
 use crate::sql::Dialect as _;
 use crate::types::{ColumnType, Engine, SqlType, declare};
-
-/// The number of utf8mb4 characters that fit into an InnoDB index.
-const INDEX_CHARACTERS: u32 = 768;
 
 /// Derives the definitions of target tables from their source tables, using both catalogs and the
 /// sink's settings.
@@ -27,6 +28,11 @@ pub(super) struct Translator<'a> {
     /// Whether columns may be excluded or masked. A generated column could then reveal or distort
     /// their values.
     pub(super) has_column_rules: bool,
+    /// The sink's rule for dates that PostgreSQL cannot store.
+    pub(super) zero_dates: ZeroDates,
+    /// The columns of foreign keys. Empty unless the keys are translated to another engine.
+    pub(super) links: Links<'a>,
+    pub(super) shared_names: SharedNames,
 }
 
 /// The definition that a target table should have.
@@ -71,16 +77,12 @@ pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
     }
 }
 
-fn quoted_list(engine: Engine, names: &[String]) -> String {
-    names.iter().map(|name| engine.quoted(name)).collect::<Vec<_>>().join(", ")
-}
-
 impl Translator<'_> {
     pub(super) fn is_same_engine(&self) -> bool {
         self.source.engine == self.target.engine
     }
 
-    fn is_mirror(&self) -> bool {
+    pub(super) fn is_mirror(&self) -> bool {
         self.write_mode == WriteMode::Mirror
     }
 
@@ -120,14 +122,20 @@ impl Translator<'_> {
             wanted.table.columns.extend(column);
         }
         for object in &source.objects {
+            let name = format!("{} of {}", object.name, source.name);
             match self.object(source, object, &wanted.table) {
-                Ok(object) => wanted.table.objects.push(object),
-                Err(reason) => {
-                    let name = format!("{} of {}", object.name, source.name);
-                    wanted.omit(reason, object.kind.noun(), name, &object.definition);
+                Ok(translated) => {
+                    wanted.table.objects.push(translated);
+                    if !self.is_same_engine() && object.definition.contains("NULLS NOT DISTINCT") {
+                        let kind = "NULLS NOT DISTINCT of unique index";
+                        wanted.omit(Reason::Unsupported, kind, name, &object.definition);
+                    }
                 }
+                Err(reason) => wanted.omit(reason, object.kind.noun(), name, &object.definition),
             }
         }
+        let supporting = self.supporting_indexes(source, &wanted.table);
+        wanted.table.objects.extend(supporting);
         if actual.partitioning.is_empty() && !source.partitioning.is_empty() {
             let is_dumped = self.is_same_engine() && self.source.engine == Engine::Postgres;
             let reason =
@@ -165,14 +173,23 @@ impl Translator<'_> {
         }
         let mut column = match existing {
             Some(existing) if !self.is_same_engine() => {
-                self.translated_type(source, existing, wanted)
+                self.translated_type(table, source, existing, wanted)
             }
             _ => self.copied_type(source),
         };
         column.generated = generated;
         // A history table has rows that contain only a key.
         column.is_nullable = source.is_nullable || self.write_mode == WriteMode::History;
-        let has_counter = !source.identity.is_empty() || source.default.starts_with("nextval(");
+        let has_zero_default = !self.is_same_engine() && defaults::is_zero(source);
+        // Such a column is meant to contain zero dates, and the sink stores NULL for them.
+        if has_zero_default && matches!(self.zero_dates, ZeroDates::Null | ZeroDates::NullOrEpoch) {
+            if !column.is_nullable {
+                let definition = format!("NOT NULL DEFAULT {}", source.default);
+                wanted.omit(Reason::Unsupported, "NOT NULL of column", name, &definition);
+            }
+            return Some(Column { is_nullable: true, ..column });
+        }
+        let has_counter = source.has_counter();
         let (kind, definition) = match has_counter {
             true if source.default.is_empty() => ("sequence", &source.identity),
             true => ("sequence", &source.default),
@@ -191,15 +208,19 @@ impl Translator<'_> {
             column.other_clauses.clone_from(&source.other_clauses);
         } else {
             let is_translated = match has_counter {
-                true => self.add_counter(&mut column, wanted),
-                false => defaults::translate(definition, self.target.engine, &column.declared)
+                true => self.add_counter(table, &mut column, wanted),
+                false if has_zero_default && self.zero_dates == ZeroDates::Epoch => {
+                    "'epoch'".clone_into(&mut column.default);
+                    true
+                }
+                false => defaults::translate(source, self.target.engine, &column.declared)
                     .map(|default| column.default = default)
                     .is_some(),
             };
             if has_default && !is_translated {
                 wanted.omit(Reason::Unsupported, kind, name.clone(), definition);
             }
-            if ["ON UPDATE", "CHECK"].iter().any(|clause| mentions(&source.other_clauses, clause)) {
+            if words(&source.other_clauses).iter().any(|word| matches!(*word, "UPDATE" | "CHECK")) {
                 wanted.omit(Reason::Unsupported, "column clause", name, &source.other_clauses);
             }
         }
@@ -229,15 +250,35 @@ impl Translator<'_> {
 
     /// Returns the target column for a source column of another engine. It keeps the type that the
     /// sink chose, unless the source column is an enum.
-    fn translated_type(&self, source: &Column, actual: &Column, wanted: &mut Wanted) -> Column {
+    fn translated_type(
+        &self,
+        table: &Table,
+        source: &Column,
+        actual: &Column,
+        wanted: &mut Wanted,
+    ) -> Column {
         let (engine, mut column) = (self.target.engine, plain(self.target, actual));
         if !actual.is_custom {
             column.collation.clone_from(&actual.collation);
         }
+        if let Some(domain) = self.constrained_domain(source) {
+            wanted.omit(Reason::Unsupported, "domain", source.declared.clone(), &domain.sql);
+        }
+        let width = self.links.width(&table.name, &source.name);
+        // MySQL requires the integers on both sides of a foreign key to have the same size.
+        if let (Engine::MySql, Some(bits), SqlType::Integer(own)) =
+            (engine, width, ColumnType::parse(engine.into(), &column.declared).kind)
+            && own < bits
+        {
+            column.declared = declare(engine, &SqlType::Integer(bits).into(), 0);
+        }
+        // Each column gets its own enum type in PostgreSQL, and a foreign key cannot join two types.
+        let needs_text = engine == Engine::Postgres && width.is_some();
         // MySQL trims its labels, and PostgreSQL limits them to 63 bytes.
         let fits =
             |label: &String| !label.ends_with(' ') && !label.contains('\0') && label.len() <= 63;
         if source.labels.is_empty()
+            || needs_text
             || source.declared.starts_with("set(")
             || !source.labels.iter().all(fits)
         {
@@ -274,13 +315,25 @@ impl Translator<'_> {
         column
     }
 
+    /// Returns a PostgreSQL column's domain, if that has a constraint or a default.
+    fn constrained_domain(&self, column: &Column) -> Option<&Prerequisite> {
+        self.source.prerequisites.iter().find(|known| {
+            known.sql.starts_with("CREATE DOMAIN")
+                && known.references.contains(&column.declared)
+                && ["CHECK", "DEFAULT", "NOT NULL"].iter().any(|part| mentions(&known.sql, part))
+        })
+    }
+
     /// Makes `column` auto-incrementing, with `AUTO_INCREMENT`, an identity clause or a sequence.
     /// Returns false if the target's engine does not allow that for this column.
-    fn add_counter(&self, column: &mut Column, wanted: &mut Wanted) -> bool {
+    fn add_counter(&self, source: &Table, column: &mut Column, wanted: &mut Wanted) -> bool {
         let engine = self.target.engine;
+        // A MySQL table has at most one such column, which cannot be NULL.
+        let counters = source.columns.iter().filter(|own| own.has_counter() && !own.is_nullable);
+        let chosen = counters.min_by_key(|own| source.key.first() != Some(&own.name));
         match (engine, ColumnType::parse(engine.into(), &column.declared).kind) {
             (Engine::MySql, SqlType::Integer(_))
-                if wanted.table.key.first() == Some(&column.name) =>
+                if chosen.is_some_and(|own| own.name == column.name) =>
             {
                 "AUTO_INCREMENT".clone_into(&mut column.identity);
             }
@@ -299,93 +352,6 @@ impl Translator<'_> {
             }
         }
         true
-    }
-
-    fn object(&self, source: &Table, object: &Object, table: &Table) -> Result<Object, Reason> {
-        let (engine, kind) = (self.target.engine, object.kind);
-        let lacks = |name: &String| table.column(name).is_none();
-        let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
-            && (self.is_same_engine() || !object.columns.is_empty())
-            && !(self.has_column_rules && object.columns.iter().any(lacks));
-        if !is_suitable {
-            return Err(Reason::Unsupported);
-        }
-        if matches!(kind, ObjectKind::Check | ObjectKind::ForeignKey) && !self.is_full {
-            return Err(Reason::NeedsFull);
-        }
-        let parent = match kind {
-            ObjectKind::ForeignKey => {
-                self.names.get(&object.parent).ok_or(Reason::Unsupported)?.clone()
-            }
-            _ => TableName::default(),
-        };
-        let mut wanted = Object { parent, ..object.clone() };
-        let parent = engine.qualified(&wanted.parent);
-        if self.is_same_engine() {
-            wanted.definition = self.relocation.apply(&object.definition);
-            if kind == ObjectKind::ForeignKey
-                && (engine == Engine::MySql || wanted.parent != object.parent)
-            {
-                let old = format!(" REFERENCES {}", object.parent_reference);
-                wanted.definition =
-                    object.definition.replacen(&old, &format!(" REFERENCES {parent}"), 1);
-            }
-            return Ok(wanted);
-        }
-        // PostgreSQL's index names and MySQL's foreign key names must be unique within a schema.
-        let is_shared = (engine == Engine::MySql) == (kind == ObjectKind::ForeignKey);
-        if is_shared && !object.name.starts_with(&format!("{}_", table.name.table)) {
-            wanted.name = short_name(&format!("{}_{}", table.name.table, object.name));
-        }
-        let (name, columns) = (engine.quoted(&wanted.name), quoted_list(engine, &object.columns));
-        wanted.is_constraint = kind == ObjectKind::ForeignKey;
-        wanted.definition = match (kind, engine) {
-            // InnoDB has no SET DEFAULT.
-            (ObjectKind::ForeignKey, _) if object.actions.contains("DEFAULT") => {
-                return Err(Reason::Unsupported);
-            }
-            (ObjectKind::ForeignKey, _) => {
-                let start = if engine == Engine::MySql {
-                    format!("CONSTRAINT {name} ")
-                } else {
-                    String::new()
-                };
-                let parent_columns = quoted_list(engine, &object.parent_columns);
-                format!(
-                    "{start}FOREIGN KEY ({columns}) REFERENCES {parent} ({parent_columns}){}",
-                    object.actions
-                )
-            }
-            (_, Engine::Postgres) => format!("({columns})"),
-            (_, Engine::MySql) => {
-                let unique = if kind == ObjectKind::Unique { "UNIQUE " } else { "" };
-                let part = |column: &String| self.index_part(source, object, table.column(column)?);
-                let parts: Option<Vec<_>> = object.columns.iter().map(part).collect();
-                format!("{unique}KEY {name} ({})", parts.ok_or(Reason::Unsupported)?.join(", "))
-            }
-        };
-        Ok(wanted)
-    }
-
-    /// Returns the entry for `column` in the column list of a MySQL index.
-    ///
-    /// MySQL can index only a prefix of long text. A unique index on a prefix would reject values
-    /// that the source accepts.
-    fn index_part(&self, source: &Table, index: &Object, column: &Column) -> Option<String> {
-        let name = Engine::MySql.quoted(&column.name);
-        if !["text", "blob"].iter().any(|end| column.declared.ends_with(end)) {
-            return Some(name);
-        }
-        let share = INDEX_CHARACTERS / u32::try_from(index.columns.len()).ok()?;
-        let source_type =
-            ColumnType::parse(self.source.engine.into(), &source.column(&column.name)?.declared);
-        Some(match source_type.kind {
-            SqlType::Text(Some(length)) if length <= share => format!("{name}({length})"),
-            _ if index.kind == ObjectKind::Index => format!("{name}({})", share.min(191)),
-            // MariaDB hashes long values by itself.
-            _ if self.target.is_mariadb => name,
-            _ => format!("(UNHEX(SHA2({name}, 256)))"),
-        })
     }
 }
 

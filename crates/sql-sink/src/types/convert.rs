@@ -149,7 +149,7 @@ fn without_nul(rules: &Rules, replaced: impl Fn(&str) -> String) -> Outcome {
 }
 
 /// Returns true if a text begins with `YYYY-MM-DD`, and the calendar has no such day.
-fn is_zero_date(text: &str) -> bool {
+pub(crate) fn is_zero_date(text: &str) -> bool {
     let [y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2, ..] = *text.as_bytes() else { return false };
     let number = |digits: &[u8]| {
         let add = |sum: i16, digit: &u8| {

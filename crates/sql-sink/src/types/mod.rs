@@ -10,7 +10,7 @@ mod read_back;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use convert::{Conversions, Destination, Unconverted, convert};
+pub(crate) use convert::{Conversions, Destination, Unconverted, convert, is_zero_date};
 pub(crate) use declare::declare;
 pub(crate) use fit::{Unfit, fit, fit_items, is_number};
 pub(crate) use highwater_database::Engine;

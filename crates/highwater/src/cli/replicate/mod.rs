@@ -30,7 +30,6 @@ use std::time::Duration;
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::qualified_name;
-use highwater_sql_sink::schema::Stage;
 use highwater_verify::{Database, TableName};
 use serde_json::{Map, Value, json};
 
@@ -270,7 +269,7 @@ impl Pipeline<'_> {
         let finishing = async {
             goal.reach(api, names).await?;
             match &schema {
-                Some(schema) => schema.finish(Stage::CaughtUp).await.map(drop),
+                Some(schema) => schema.finish_copy().await,
                 None => Ok(()),
             }
         };

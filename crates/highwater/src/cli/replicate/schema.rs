@@ -149,6 +149,8 @@ pub(crate) struct Schema {
     source_config: Value,
     sink_config: BTreeMap<String, String>,
     has_column_rules: bool,
+    /// Whether a MySQL database's tables are copied into a PostgreSQL schema of the same name.
+    has_database_as_schema: bool,
     /// The `pg_dump` runner. Set only if all schema objects for the target database come from
     /// `pg_dump`.
     pg_dump: Option<PgDump>,
@@ -210,6 +212,9 @@ impl Schema {
             source_config: config.clone(),
             sink_config: values,
             has_column_rules,
+            has_database_as_schema: [source.engine, target.engine]
+                == [Engine::MySql, Engine::Postgres]
+                && table_format(sink).is_none(),
             pg_dump: is_dumped.then(|| PgDump::of(source)),
             grant: lacks_role
                 .then(|| format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
@@ -276,16 +281,46 @@ impl Schema {
         Ok(())
     }
 
-    /// Creates the schema objects that were deferred until `stage`, and prints those that are not
-    /// copied. The target database must have caught up.
+    /// Creates the schema objects that were deferred until the end of the first copy, and prints
+    /// those that are not copied. The target database must have caught up.
+    pub(super) async fn finish_copy(&self) -> Result<(), CliError> {
+        let copier = self.copier().await?;
+        self.report(copier.finish(Stage::CaughtUp).await.map_err(failed)?);
+        self.note_search_path(&copier).await
+    }
+
+    /// Creates the schema objects that a cut-over needs at `stage`, and prints those that the
+    /// target rejects. The last stage also prints the other objects that are not copied.
     ///
     /// Returns the kind and name of each object that the target rejected.
     pub(crate) async fn finish(&self, stage: Stage) -> Result<Vec<String>, CliError> {
-        let omissions = self.copier().await?.finish(stage).await.map_err(failed)?;
-        let rejected = omissions.iter().filter(|own| matches!(own.reason, Reason::Rejected(_)));
-        let rejected = rejected.map(|own| format!("{} {}", own.kind, own.name)).collect();
-        self.report(omissions);
-        Ok(rejected)
+        let copier = self.copier().await?;
+        let (mut rejected, others): (Vec<_>, Vec<_>) = copier
+            .finish(stage)
+            .await
+            .map_err(failed)?
+            .into_iter()
+            .partition(|own| matches!(own.reason, Reason::Rejected(_)));
+        let names = rejected.iter().map(|own| format!("{} {}", own.kind, own.name)).collect();
+        if stage == Stage::Cutover {
+            rejected.extend(others);
+            self.note_search_path(&copier).await?;
+        }
+        self.report(rejected);
+        Ok(names)
+    }
+
+    /// Prints how applications can find a MySQL database's tables in a PostgreSQL target.
+    async fn note_search_path(&self, copier: &Copier) -> Result<(), CliError> {
+        if self.has_database_as_schema
+            && let Some(sql) = copier.search_path_statement().await.map_err(failed)?
+        {
+            output::note(
+                "The tables are in a schema with the source database's name. To use them without that name, run this SQL in the target:",
+            );
+            output::note(&format!("    {};", printable(sql.as_bytes())));
+        }
+        Ok(())
     }
 
     fn report(&self, mut omissions: Vec<Omission>) {

@@ -1,0 +1,278 @@
+//! Derives a target table's indexes and constraints from those of its source table, without I/O.
+
+use std::collections::BTreeMap;
+
+use super::model::{Catalog, Column, Object, ObjectKind, Reason, Table};
+use super::text::{distinct_name, short_name};
+use super::wanted::Translator;
+use crate::record::TableName;
+use crate::sql::Dialect as _;
+use crate::types::{ColumnType, Engine, SqlType};
+
+/// The maximum size of an entry in an InnoDB index.
+const MYSQL_INDEX_BYTES: u32 = 3_072;
+
+/// The maximum size of an entry in a PostgreSQL B-tree, less room for the entry's header.
+const POSTGRES_INDEX_BYTES: u32 = 2_680;
+
+/// The maximum size of a character in UTF-8.
+const CHARACTER_BYTES: u32 = 4;
+
+/// The longest prefix of a column that a translated MySQL index has.
+const PREFIX_LENGTH: u32 = 191;
+
+/// The names that must be unique within a schema of the target, although the source's engine only
+/// requires that within a table. These are PostgreSQL's index names and MySQL's foreign key names.
+#[derive(Default)]
+pub(super) struct SharedNames {
+    /// The number of objects that would have each name. The names are in lower case.
+    uses: BTreeMap<TableName, u32>,
+}
+
+impl SharedNames {
+    /// Counts the names in a target of the other engine. `names` maps each source table to its
+    /// target table.
+    pub(super) fn new(
+        source: &Catalog,
+        target: Engine,
+        names: &BTreeMap<TableName, TableName>,
+    ) -> Self {
+        let mut uses = BTreeMap::<TableName, u32>::new();
+        for table in &source.tables {
+            let Some(copy) = names.get(&table.name) else { continue };
+            let shared = table.objects.iter().filter(|object| is_shared(target, object));
+            let mut used: Vec<_> = shared.map(|object| prefixed(copy, object)).collect();
+            if target == Engine::Postgres {
+                used.extend([copy.table.clone(), format!("{}_pkey", copy.table)]);
+            }
+            for name in used {
+                *uses.entry(in_schema_of(copy, &name)).or_default() += 1;
+            }
+        }
+        Self { uses }
+    }
+
+    /// Returns the name of a source's object in the target table `copy`.
+    fn name(&self, target: Engine, copy: &TableName, object: &Object) -> String {
+        if !is_shared(target, object) {
+            return object.name.clone();
+        }
+        let name = prefixed(copy, object);
+        match self.uses.get(&in_schema_of(copy, &name)).copied() {
+            Some(2..) => distinct_name(&name, &format!("{}\0{}", copy.table, object.name)),
+            _ => name,
+        }
+    }
+}
+
+fn is_shared(target: Engine, object: &Object) -> bool {
+    (target == Engine::MySql) == (object.kind == ObjectKind::ForeignKey)
+}
+
+/// Returns an object's name so that it begins with the name of its table.
+fn prefixed(table: &TableName, object: &Object) -> String {
+    let start = format!("{}_", table.table);
+    short_name(&format!("{start}{}", object.name.strip_prefix(&start).unwrap_or(&object.name)))
+}
+
+fn in_schema_of(table: &TableName, name: &str) -> TableName {
+    TableName { schema: table.schema.clone(), table: name.to_lowercase() }
+}
+
+fn quoted_list(engine: Engine, names: &[String]) -> String {
+    names.iter().map(|name| engine.quoted(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the most bytes that a value of a column takes in an index.
+fn index_bytes(engine: Engine, column: &Column) -> u32 {
+    match ColumnType::parse(engine.into(), &column.declared).kind {
+        SqlType::Text(Some(length)) => length.saturating_mul(CHARACTER_BYTES),
+        SqlType::Binary(Some(length)) => length,
+        SqlType::Decimal(_) => 30,
+        SqlType::Text(None) | SqlType::Binary(None) => u32::MAX,
+        _ => 8,
+    }
+}
+
+/// Returns true for MySQL's text and blob types, which an index must give a length.
+fn is_large(column: &Column) -> bool {
+    ["text", "blob"].iter().any(|end| column.declared.ends_with(end))
+}
+
+/// Returns the definition of a PostgreSQL index for an index of the MySQL table `source`.
+///
+/// A B-tree rejects long values, so a long column of which MySQL indexes a prefix is hashed or cut.
+fn postgres_index(source: &Table, index: &Object) -> String {
+    let cut_length = |name: &String| {
+        let (_, rest) = index.definition.split_once(&format!("{}(", Engine::MySql.quoted(name)))?;
+        let length: u32 = rest.split_once(')')?.0.parse().ok()?;
+        (index_bytes(Engine::MySql, source.column(name)?) > POSTGRES_INDEX_BYTES).then_some(length)
+    };
+    if let [name] = &index.columns[..]
+        && index.kind == ObjectKind::Index
+        && cut_length(name).is_some()
+    {
+        return format!("USING hash ({})", Engine::Postgres.quoted(name));
+    }
+    let part = |name: &String| match (Engine::Postgres.quoted(name), cut_length(name)) {
+        (quoted, Some(length)) => format!("substr({quoted}, 1, {length})"),
+        (quoted, None) => quoted,
+    };
+    format!("({})", index.columns.iter().map(part).collect::<Vec<_>>().join(", "))
+}
+
+/// One column of a MySQL index.
+struct Part {
+    /// The quoted name of the column.
+    name: String,
+    /// The most bytes that a value takes in the index.
+    bytes: u32,
+    /// The length with which a text or blob column is indexed completely.
+    length: Option<u32>,
+}
+
+/// Returns the columns of a MySQL index on `table`, for an index of the PostgreSQL table `source`.
+/// Returns `None` if one is missing or cannot be indexed.
+fn mysql_parts(source: &Table, index: &Object, table: &Table) -> Option<Vec<Part>> {
+    let part = |name: &String| {
+        let column = table.column(name).filter(|column| column.declared != "json")?;
+        let (name, own) = (Engine::MySql.quoted(name), source.column(name)?);
+        if !is_large(column) {
+            return Some(Part { name, bytes: index_bytes(Engine::MySql, column), length: None });
+        }
+        Some(match ColumnType::parse(Engine::Postgres.into(), &own.declared).kind {
+            SqlType::Text(length @ Some(_)) => {
+                Part { name, bytes: index_bytes(Engine::Postgres, own), length }
+            }
+            _ => Part { name, bytes: u32::MAX, length: None },
+        })
+    };
+    index.columns.iter().map(part).collect()
+}
+
+fn fit_into_index(parts: &[Part]) -> bool {
+    parts.iter().map(|part| u64::from(part.bytes)).sum::<u64>() <= u64::from(MYSQL_INDEX_BYTES)
+}
+
+impl Translator<'_> {
+    /// Returns the index or constraint that the target `table` gets for an object of `source`.
+    pub(super) fn object(
+        &self,
+        source: &Table,
+        object: &Object,
+        table: &Table,
+    ) -> Result<Object, Reason> {
+        let (engine, kind) = (self.target.engine, object.kind);
+        let lacks = |name: &String| table.column(name).is_none();
+        let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
+            && (self.is_same_engine() || !object.columns.is_empty())
+            && !(self.has_column_rules && object.columns.iter().any(lacks));
+        if !is_suitable {
+            return Err(Reason::Unsupported);
+        }
+        if matches!(kind, ObjectKind::Check | ObjectKind::ForeignKey) && !self.is_full {
+            return Err(Reason::NeedsFull);
+        }
+        let parent = match kind {
+            ObjectKind::ForeignKey => {
+                self.names.get(&object.parent).ok_or(Reason::Unsupported)?.clone()
+            }
+            _ => TableName::default(),
+        };
+        let mut wanted = Object { parent, ..object.clone() };
+        let parent = engine.qualified(&wanted.parent);
+        if self.is_same_engine() {
+            wanted.definition = self.relocation.apply(&object.definition);
+            if kind == ObjectKind::ForeignKey
+                && (engine == Engine::MySql || wanted.parent != object.parent)
+            {
+                let old = format!(" REFERENCES {}", object.parent_reference);
+                wanted.definition =
+                    object.definition.replacen(&old, &format!(" REFERENCES {parent}"), 1);
+            }
+            return Ok(wanted);
+        }
+        wanted.name = self.shared_names.name(engine, &table.name, object);
+        let name = engine.quoted(&wanted.name);
+        wanted.is_constraint = kind == ObjectKind::ForeignKey;
+        wanted.definition = match (kind, engine) {
+            // InnoDB has no SET DEFAULT.
+            (ObjectKind::ForeignKey, _) if object.actions.contains("DEFAULT") => {
+                return Err(Reason::Unsupported);
+            }
+            (ObjectKind::ForeignKey, _) => {
+                let start = if engine == Engine::MySql {
+                    format!("CONSTRAINT {name} ")
+                } else {
+                    String::new()
+                };
+                let columns = quoted_list(engine, &object.columns);
+                let parent_columns = quoted_list(engine, &object.parent_columns);
+                format!(
+                    "{start}FOREIGN KEY ({columns}) REFERENCES {parent} ({parent_columns}){}",
+                    object.actions
+                )
+            }
+            (_, Engine::Postgres) => postgres_index(source, object),
+            (_, Engine::MySql) => {
+                let unique = if kind == ObjectKind::Unique { "UNIQUE " } else { "" };
+                let parts = mysql_parts(source, object, table).ok_or(Reason::Unsupported)?;
+                format!("{unique}KEY {name} ({})", self.mysql_columns(&parts, kind))
+            }
+        };
+        Ok(wanted)
+    }
+
+    /// Returns the column list of a MySQL index.
+    ///
+    /// If the columns are too long together, an ordinary index has prefixes of the long ones. A
+    /// unique index has their hashes, because a prefix would reject values that the source accepts.
+    fn mysql_columns(&self, parts: &[Part], kind: ObjectKind) -> String {
+        let count = u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
+        let share = MYSQL_INDEX_BYTES / if fit_into_index(parts) { 1 } else { count };
+        let text = |Part { name, bytes, length }: &Part| match length {
+            Some(length) if *bytes <= share => format!("{name}({length})"),
+            None if *bytes <= share => name.clone(),
+            _ if kind == ObjectKind::Index => {
+                format!("{name}({})", PREFIX_LENGTH.min(share / CHARACTER_BYTES))
+            }
+            // MariaDB hashes long values by itself.
+            _ if self.target.is_mariadb => name.clone(),
+            _ => format!("(UNHEX(SHA2({name}, 256)))"),
+        };
+        parts.iter().map(text).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the indexes that the MySQL `table` needs, although its PostgreSQL `source` has none
+    /// like them. Queries cannot use a hashed unique index, and an auto-increment column must be
+    /// the first column of an index.
+    pub(super) fn supporting_indexes(&self, source: &Table, table: &Table) -> Vec<Object> {
+        if self.is_same_engine() || self.target.engine != Engine::MySql {
+            return Vec::new();
+        }
+        let indexes = || table.objects.iter().filter(|own| own.kind != ObjectKind::ForeignKey);
+        let is_hashed = |index: &&Object| {
+            index.kind == ObjectKind::Unique
+                && mysql_parts(source, index, table).is_some_and(|parts| !fit_into_index(&parts))
+        };
+        let lacks_index = |column: &&Column| {
+            let name = Some(&column.name);
+            !column.identity.is_empty()
+                && table.key.first() != name
+                && indexes().all(|index| index.columns.first() != name)
+        };
+        let index = |name: String, columns: Vec<String>| {
+            let object = Object { name: short_name(&name), columns, ..Object::default() };
+            self.object(source, &object, table).ok()
+        };
+        let lookups = indexes()
+            .filter(is_hashed)
+            .filter_map(|own| index(format!("{}_lookup", own.name), own.columns.clone()));
+        let counters = table
+            .columns
+            .iter()
+            .filter(lacks_index)
+            .filter_map(|own| index(format!("{}_counter", own.name), vec![own.name.clone()]));
+        lookups.chain(counters).collect()
+    }
+}
