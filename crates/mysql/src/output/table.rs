@@ -142,6 +142,26 @@ impl<'a> Shape<'a> {
         self.followed.rules.hides(&self.name.plain(), &self.columns[index])
     }
 
+    /// Returns the warnings about the table's hidden columns. If a column is withheld only because it
+    /// may be a hidden one, the last warning has the statement that releases it.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let is_withheld = |name: &str| {
+            let mut hidden = self.followed.hidden.iter();
+            hidden.any(|hidden| hidden.name == name && !hidden.suspected.is_empty())
+        };
+        let mut suspects =
+            self.definition.visible().filter(|column| self.definition.is_suspect(column));
+        let release = suspects.find(|column| is_withheld(&column.name)).map(|column| {
+            let name = highwater_database::Engine::MySql.quoted(&column.name);
+            format!(
+                "to release a withheld column that has no hidden values, rename it to its own name: \
+                 ALTER TABLE {} RENAME COLUMN {name} TO {name}",
+                self.name.sql()
+            )
+        });
+        self.followed.warnings.iter().cloned().chain(release).collect()
+    }
+
     /// Fails if the settings mask or exclude a column of the record key or of the table's primary
     /// key. The primary key counts because snapshots store its values to track their progress.
     pub(crate) fn check(&self) -> Result<()> {

@@ -96,6 +96,14 @@ impl Definition {
         // As in the server, every clause refers to the names from before the statement.
         for column in self.visible() {
             match alteration.edits.iter().find(|edit| edits(edit, column)) {
+                // An operator confirms that the column has no hidden values, so it counts as a new one.
+                Some(ColumnEdit::Change { from, to, spec: None, .. })
+                    if from == to && self.is_suspect(column) =>
+                {
+                    new.suspects.retain(|id, _| Some(id) != column.id.as_ref());
+                    new.dropped_columns.extend(column.id.clone());
+                    new.columns.push(Column { id: Some(new_id(&[origin, to])), ..column.clone() });
+                }
                 Some(ColumnEdit::Change { to, spec, .. }) => {
                     new.columns.push(column.changed(to, spec.as_ref(), &new.charset));
                 }
@@ -303,11 +311,9 @@ impl Definition {
         let common: Vec<&Column> =
             prior.visible().filter(|column| self.position(&column.name).is_some()).collect();
         let mut common = common.into_iter();
-        let suspects = self.may_be_restricted(prior);
         for column in self.columns.iter_mut().filter(|column| !column.is_hidden) {
             let kept = prior.position(&column.name).and_then(|_| common.next());
             let kept = kept.filter(|old| is_same_name(&old.name, &column.name));
-            let kept = kept.filter(|_| !suspects.contains(&column.name));
             let id = kept.and_then(|old| old.id.clone());
             column.id = id.or_else(|| Some(new_id(&[origin, &column.name])));
         }
@@ -321,7 +327,7 @@ impl Definition {
         if !self.charset.is_empty() {
             adopted.charset = self.charset;
         }
-        adopted.linked().suspecting(&suspects)
+        adopted.doubting_names(prior, origin).linked()
     }
 
     /// Resolves the `inputs` of each generated column from column names to column ids. Words that
@@ -498,11 +504,13 @@ pub(super) mod tests {
 
     #[test]
     fn a_column_that_may_be_a_vanished_restricted_one_gets_a_new_id() {
-        let mut prior = table("k INT, a INT, b INT, s INT, c INT");
-        let adopted = |columns: &str, prior: &Definition| shown(&table(columns).adopt(prior, ""));
-        assert_eq!(adopted("k INT, a INT, b INT, c INT", &prior), "k=k a=a b=b c=c");
+        let mut prior = table("k INT KEY, a TEXT, b INT, s INT, c INT");
+        let adopted = |columns: &str, prior: &Definition| {
+            shown(&table(&format!("k INT KEY, a TEXT, {columns}")).adopt(prior, ""))
+        };
+        assert_eq!(adopted("b INT, c INT", &prior), "k=k a=a b=b c=c");
         prior.restricted.push("s".to_owned());
-        assert_eq!(adopted("k INT, a INT, b INT, c INT", &prior), "k=k a=a b=new c=new");
-        assert_eq!(adopted("k INT, a INT, b INT, x INT, c INT", &prior), "k=k a=a b=b x=new c=c");
+        assert_eq!(adopted("b INT, c INT", &prior), "k=k a=a b=new c=new");
+        assert_eq!(adopted("b INT, x INT, c INT", &prior), "k=k a=a b=new x=new c=new");
     }
 }

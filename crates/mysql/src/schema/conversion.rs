@@ -11,6 +11,9 @@ impl Definition {
         for column in new.visible() {
             let name = &column.name;
             let Some(old) = self.by_id(column) else {
+                if self.namesake(column).is_some_and(|old| self.is_suspect(old)) {
+                    return Some(format!("the withheld column {name} was replaced or released"));
+                }
                 let may_be_filled =
                     column.is_uncertain && matches!(column.kind, Kind::Timestamp(_));
                 if !column.is_nullable || may_be_filled {

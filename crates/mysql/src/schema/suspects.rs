@@ -1,123 +1,165 @@
-//! Keeps excluded and masked columns hidden after DDL that was not logged, by finding every column
-//! that could be one of them (rule R10).
+//! Finds the columns that may be an excluded or masked column after DDL that was not logged (rule R10).
 //!
-//! Neither position nor name identifies a column after such DDL. Dropping earlier columns shifts
-//! its position. It may be renamed to the name of a dropped column, and a new column may take its
-//! old name.
+//! Such DDL can give the hidden column any name and any place, including those of a dropped column,
+//! and an added column can take the hidden column's name. Each suspect is withheld until an operator
+//! confirms that it has other values.
+
+use std::mem::discriminant;
 
 use highwater_cdc::schema::new_id;
 
+use super::alter::is_same_name;
 use super::{Column, Definition};
 
+impl Column {
+    /// Returns false if the two columns are known to have different kinds of type, such as a number
+    /// and a text.
+    fn may_share_type(&self, other: &Self) -> bool {
+        self.is_uncertain
+            || other.is_uncertain
+            || discriminant(&self.kind) == discriminant(&other.kind)
+    }
+}
+
 impl Definition {
-    /// Lists the columns that the settings exclude or mask, with their positions.
-    fn restricted_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
-        let is_restricted =
-            |column: &Column| column.id.as_ref().is_some_and(|id| self.restricted.contains(id));
-        self.visible().enumerate().filter(move |(_, column)| is_restricted(column))
+    /// Returns true if `column` may be an excluded or masked column under another name.
+    pub(crate) fn is_suspect(&self, column: &Column) -> bool {
+        column.id.as_ref().is_some_and(|id| self.suspects.contains_key(id))
     }
 
-    /// Returns the names of the columns that could be, after unlogged DDL, a column that was
-    /// excluded or masked in the earlier definition `prior`.
-    pub(super) fn may_be_restricted(&self, prior: &Self) -> Vec<String> {
-        let columns: Vec<&Column> = self.visible().collect();
-        let drops = prior.visible().count().saturating_sub(columns.len());
-        let earlier = |column: &Column| prior.position(&column.name).map(|at| &prior.columns[at]);
-        let mut suspects = Vec::new();
-        for (index, old) in prior.restricted_columns() {
-            // Each column that was added at the end can hide one more drop.
-            let may_be_added =
-                |column: &&&Column| earlier(column).is_none_or(|earlier| earlier.id == old.id);
-            let hidden_drops = columns.iter().rev().take_while(may_be_added).count();
-            let fits = |(at, column): &(usize, &&Column)| {
-                let has_other_type = |earlier: &Column| earlier.kind != column.kind;
-                at + drops >= index
-                    || at + drops + hidden_drops >= index
-                        && (column.kind == old.kind || earlier(column).is_none_or(has_other_type))
-            };
-            let near = columns.iter().enumerate().take(index + 1).filter(fits);
-            let near: Vec<&Column> = near.map(|(_, column)| *column).collect();
-            let namesake = self.position(&old.name);
-            let has_moved_right = |at: usize| {
-                let mut before = self.columns[..at].iter();
-                before.any(|column| prior.position(&column.name).is_some_and(|was| was > index))
-            };
-            if namesake.is_none_or(has_moved_right)
-                || near.iter().any(|column| earlier(column).is_none())
-            {
-                let namesake = namesake.map(|at| &self.columns[at]);
-                suspects.extend(near.into_iter().chain(namesake).map(|column| column.name.clone()));
+    /// Returns the column that has the name of `column`.
+    pub(super) fn namesake(&self, column: &Column) -> Option<&Column> {
+        self.position(&column.name).map(|at| &self.columns[at])
+    }
+
+    /// Marks the columns that may be a restricted column of `prior`, judged by their names and order.
+    /// Each column that kept its name and its place must already have its id from `prior`.
+    pub(super) fn doubting_names(self, prior: &Self, origin: &str) -> Self {
+        if self.has_names_of(prior) {
+            return self;
+        }
+        let drops = prior.visible().count().saturating_sub(self.visible().count());
+        self.doubting(prior, origin, |table, column, hidden| {
+            let Some(earlier) = prior.namesake(column) else { return true };
+            let is_alike = column.may_share_type(hidden) || !column.may_share_type(earlier);
+            let has_moved = prior.by_id(column).is_none();
+            let [before, now] = [prior, table].map(|side| side.name_before(hidden));
+            if table.by_id(hidden).is_some() {
+                return is_alike && (has_moved || before != now);
+            }
+            // Dropping earlier columns shifts the hidden column to the left, whatever its new type.
+            let places = table.position(&column.name).zip(prior.position(&hidden.name));
+            let is_in_reach = places.is_some_and(|(at, was)| (at..=at + drops).contains(&was));
+            is_alike || has_moved || is_in_reach
+        })
+    }
+
+    /// Marks each column that has taken the type of a restricted column of `prior`. Such a change can
+    /// be a drop, a rename and an addition that leave all names in their places.
+    pub(crate) fn doubting_types(self, prior: &Self, origin: &str) -> Self {
+        self.doubting(prior, origin, |_, column, hidden| {
+            column.kind == hidden.kind
+                && prior.namesake(column).is_some_and(|earlier| earlier.kind != hidden.kind)
+        })
+    }
+
+    /// Returns the lower-case name of the column that precedes the one with the name of `column`.
+    fn name_before(&self, column: &Column) -> Option<String> {
+        let before = self.position(&column.name)?.checked_sub(1)?;
+        Some(self.columns[before].name.to_lowercase())
+    }
+
+    /// Marks each column for which `may_be(self, column, hidden)` is true, where `hidden` is a
+    /// restricted column of `prior`. The suspect and the column with the name of `hidden` get new ids,
+    /// because either may be `hidden`.
+    fn doubting(
+        mut self,
+        prior: &Self,
+        origin: &str,
+        may_be: impl Fn(&Self, &Column, &Column) -> bool,
+    ) -> Self {
+        let is_restricted =
+            |column: &&Column| column.id.as_ref().is_some_and(|id| prior.restricted.contains(id));
+        let (mut suspects, mut namesakes) = (Vec::new(), Vec::new());
+        for hidden in prior.visible().filter(is_restricted) {
+            for column in self.visible() {
+                // Keys are written to the log, so withholding one would stop the task.
+                if !self.key.contains(&column.name)
+                    && !is_same_name(&column.name, &hidden.name)
+                    && may_be(&self, column, hidden)
+                {
+                    suspects.push(column.name.clone());
+                    namesakes.extend(self.namesake(hidden).map(|own| own.name.clone()));
+                }
             }
         }
-        // Keys are written to the log, so withholding one would stop the task.
-        suspects.retain(|name| !self.key.contains(name));
-        suspects
-    }
-
-    /// Marks the columns in `names` as possibly being an excluded or masked column under another
-    /// name, so that they are hidden too.
-    pub(super) fn suspecting(mut self, names: &[String]) -> Self {
-        for column in self.columns.iter().filter(|column| names.contains(&column.name)) {
-            self.suspects.extend(column.id.clone().map(|id| (id, self.restricted.clone())));
+        for column in &mut self.columns {
+            let is_suspect = suspects.contains(&column.name);
+            if is_suspect || namesakes.contains(&column.name) {
+                column.id = Some(new_id(&[origin, &column.name]));
+            }
+            if is_suspect || prior.namesake(column).is_some_and(|old| prior.is_suspect(old)) {
+                self.suspects.extend(column.id.clone().map(|id| (id, prior.restricted.clone())));
+            }
         }
         self.suspects
             .retain(|id, _| self.columns.iter().any(|column| column.id.as_ref() == Some(id)));
         self
-    }
-
-    /// Detects an excluded or masked column that unlogged DDL may have moved, and hides its
-    /// possible new position too.
-    ///
-    /// For example, `(a INT, secret TEXT)` in `prior` is now `(a TEXT, secret TEXT)`. Perhaps `a`
-    /// was dropped, `secret` was renamed to `a`, and a new `secret` was added. Both columns
-    /// therefore get new ids and are hidden.
-    pub(crate) fn doubting_types(mut self, prior: &Self, origin: &str) -> Self {
-        let mut names = Vec::new();
-        for (index, hidden) in prior.restricted_columns() {
-            for old in prior.visible().take(index).filter(|old| old.kind != hidden.kind) {
-                if let Some(new) = self.by_id(old).filter(|new| new.kind == hidden.kind) {
-                    let namesake = self.by_id(hidden).into_iter();
-                    names.extend(namesake.chain([new]).map(|column| column.name.clone()));
-                }
-            }
-        }
-        names.retain(|name| !self.key.contains(name));
-        for column in self.columns.iter_mut().filter(|column| names.contains(&column.name)) {
-            column.id = Some(new_id(&[origin, &column.name]));
-        }
-        self.suspecting(&names)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::schema::Definition;
-    use crate::schema::alter::tests::table;
+    use crate::schema::alter::tests::{alteration, table};
 
-    #[test]
-    fn a_restricted_column_is_suspected_wherever_drops_renames_and_additions_can_leave_it() {
+    /// Returns a table with the restricted column `s` after unlogged DDL has left these columns.
+    fn after(columns: &str) -> Definition {
         let prior = Definition {
             restricted: vec!["s".to_owned()],
-            ..table("k INT KEY, a TEXT, n INT, s TEXT")
+            ..table("k INT KEY, a TEXT, n INT, m INT, s TEXT, z INT")
         };
+        table(&format!("k INT KEY, {columns}")).adopt(&prior, "").doubting_types(&prior, "")
+    }
+
+    fn suspects(table: &Definition) -> String {
+        let suspects = table.visible().filter(|column| table.is_suspect(column));
+        suspects.map(|column| column.name.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_restricted_column_is_suspected_wherever_unlogged_ddl_can_leave_it() {
         for (columns, expected) in [
-            ("a TEXT, n INT, s TEXT, x TEXT", ""),
-            ("x TEXT, a TEXT, n INT, s TEXT", ""),
-            ("a TEXT, n INT, x TEXT", "x"),
-            ("a TEXT, n TEXT, x TEXT", "n x"),
-            ("a TEXT, x INT, y INT", "a x y"),
-            ("a TEXT, n INT, x TEXT, s TEXT", "a x s"),
-            ("a TEXT, x TEXT, s TEXT", "a x s"),
-            ("a TEXT, n TEXT, s TEXT", "n s"),
+            // The column seems untouched.
+            ("a TEXT, n BIGINT, m INT, s TEXT", ""),
+            ("a TEXT, n INT, m INT, s TEXT, z INT, x TEXT", "x"),
+            ("x INT, a TEXT, n INT, m INT, s TEXT, z INT", "x"),
+            ("n INT, a TEXT, m INT, s TEXT, z INT", "a"),
+            ("a TEXT, n TEXT, m INT, s TEXT, z INT", "n"),
+            ("a TEXT, n INT, m INT, s TEXT, z TEXT", "z"),
+            // It follows another column.
+            ("a TEXT, n INT, m INT, x TEXT, s TEXT, z INT", "a x"),
+            ("a TEXT, n INT, s TEXT, z INT", "a"),
+            ("a TEXT, n INT, m INT, z INT, s TEXT", "a z"),
+            // Its name is gone.
+            ("a TEXT, n INT, m INT, x TEXT, z INT", "a x"),
+            ("a TEXT, n INT, m INT, z INT", "a m z"),
+            ("a TEXT, n TEXT, m INT, x INT, y INT", "a n x y"),
         ] {
-            let new = table(&format!("k INT KEY, {columns}"))
-                .adopt(&prior, "")
-                .doubting_types(&prior, "");
-            let suspects = new
-                .visible()
-                .filter(|column| new.suspects.contains_key(column.id.as_ref().unwrap()));
-            let names: Vec<_> = suspects.map(|column| column.name.as_str()).collect();
-            assert_eq!(names.join(" "), expected, "{columns}");
+            assert_eq!(suspects(&after(columns)), expected, "{columns}");
+        }
+    }
+
+    #[test]
+    fn only_a_rename_to_the_same_name_clears_a_suspect() {
+        let old = after("a TEXT, n INT, m INT, s TEXT, z INT, x TEXT");
+        for (clause, expected) in
+            [("RENAME COLUMN x TO x", ""), ("RENAME COLUMN x TO y", "y"), ("CHANGE x x TEXT", "x")]
+        {
+            let statement = alteration(&format!("ALTER TABLE t {clause}"));
+            let new = old.altered(&statement, "later").unwrap();
+            assert_eq!(suspects(&new), expected, "{clause}");
+            assert!(!expected.is_empty() || old.invalidated_by(&new, &statement).is_some());
         }
     }
 }

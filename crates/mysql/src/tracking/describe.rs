@@ -279,7 +279,7 @@ impl Tracker {
 
 fn show_warnings(cx: &mut Context, name: &TableName, shape: &Shape<'_>) {
     const KIND: &str = "hidden columns";
-    match &shape.followed.warnings[..] {
+    match &shape.warnings()[..] {
         [] => cx.warnings.clear(KIND, name),
         warnings => cx.warnings.raise(KIND, name, warnings.join("; ")),
     }

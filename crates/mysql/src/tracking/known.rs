@@ -177,6 +177,7 @@ fn untraced(definition: Definition) -> Definition {
 pub(crate) fn described_columns(description: &TableDescription) -> Definition {
     let column = |id: &Option<String>, name: &str| Column {
         id: id.clone(),
+        is_uncertain: true,
         ..Column::new(name, Kind::Text(None))
     };
     let mut columns: Vec<Column> =

@@ -71,6 +71,24 @@ struct Cached {
     number: Option<u64>,
     /// The time of the last data dictionary lookup that a changed table id caused.
     rechecked: Option<Instant>,
+    /// The binary log file of the event, kept only if the table has excluded or masked columns.
+    file: Option<Arc<str>>,
+}
+
+impl Cached {
+    /// Returns true if an equal table map with this table id, in this file, needs no new lookup in
+    /// the data dictionary.
+    fn covers(&self, id: u64, file: &str) -> bool {
+        let Some(number) = self.number else { return true };
+        match &self.file {
+            // A missed move would deliver a hidden value under another name, so there is no pause.
+            // A restarted server reuses table ids, but it also begins a new file.
+            Some(own) => number == id && **own == *file,
+            None => {
+                number == id || self.rechecked.is_some_and(|time| time.elapsed() < RECHECK_PAUSE)
+            }
+        }
+    }
 }
 
 /// A cache of decoded table map events for captured tables, keyed by each event's bytes.
@@ -108,11 +126,8 @@ impl Tracker {
         event: &Event,
     ) -> Result<Option<Arc<Mapped>>> {
         let cached = self.maps.0.get(&event.body[6..]);
-        if let Some(Cached { mapped, number, rechecked }) = cached
-            && (number.is_none_or(|number| number == head.id)
-                || rechecked.is_some_and(|time| time.elapsed() < RECHECK_PAUSE))
-        {
-            return Ok(Some(Arc::clone(mapped)));
+        if let Some(cached) = cached.filter(|cached| cached.covers(head.id, &open.start.file)) {
+            return Ok(Some(Arc::clone(&cached.mapped)));
         }
         let rechecked = cached.map(|_| Instant::now());
         let name = head.name().folded(self.catalog.endpoint.folds_case);
@@ -125,9 +140,12 @@ impl Tracker {
         // Boxed, so that the future of every event does not have to hold this rare one.
         let rows = Box::pin(self.columns(cx, open, &name, &map)).await?;
         let cascades = self.cascades(cx, &name);
+        let stored = cx.state.tables().get(&name).and_then(Known::definition);
+        let hides = stored.is_some_and(|table| !table.restricted.is_empty());
+        let file = hides.then(|| Arc::clone(&open.start.file));
         let mapped = Arc::new(Mapped { name, rows, cascades, table: OnceLock::new() });
         let number = (!map.is_complete()).then_some(head.id);
-        let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked };
+        let cached = Cached { mapped: Arc::clone(&mapped), number, rechecked, file };
         self.maps.0.insert(event.body[6..].into(), cached);
         Ok(Some(mapped))
     }
