@@ -1,7 +1,12 @@
 //! The one reader of database URLs: it resolves a URL to the settings of a connection.
 
 use crate::settings::Client;
+use crate::url::parameters::is_variable;
 use crate::{ConnectionSettings, DatabaseUrl, mysql, postgres};
+
+/// The settings whose values are paths, without the prefix `database.`.
+const FILES: [&str; 7] =
+    ["sslrootcert", "sslcert", "sslkey", "sslcrl", "ssl.truststore", "ssl.keystore", "ssl.key"];
 
 impl ConnectionSettings {
     /// Resolves a URL as the database's own client does, for the user who runs a command.
@@ -14,7 +19,23 @@ impl ConnectionSettings {
         url: &DatabaseUrl,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
-        Self::resolve(url, Some(Client { environment }))
+        // A pasted command can set variables, as in `PGPASSWORD=… psql`.
+        let prefix = if url.scheme == "postgres" { "PG" } else { "MYSQL_" };
+        let is_own = |(name, _): &(String, String)| is_variable(name) && name.starts_with(prefix);
+        let (variables, parameters): (Vec<_>, Vec<_>) =
+            url.parameters.iter().cloned().partition(is_own);
+        let environment = |name: &str| {
+            let pasted = variables.iter().rfind(|(other, _)| other == name);
+            pasted.map(|(_, value)| value.clone()).or_else(|| environment(name))
+        };
+        let client = Client { environment: &environment };
+        let mut settings = Self::resolve(&DatabaseUrl { parameters, ..url.clone() }, Some(client))?;
+        for (key, path) in &mut settings.keys {
+            if FILES.contains(&key.trim_start_matches("database.")) && path != "system" {
+                *path = client.absolute(path);
+            }
+        }
+        Ok(settings)
     }
 
     /// Resolves a URL from a connector's configuration. It uses no file, variable or user name of

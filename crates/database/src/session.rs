@@ -66,13 +66,13 @@ impl Error {
             let cause = std::error::Error::source(error);
             let what = cause.map_or_else(|| error.to_string(), ToString::to_string);
             return match what.contains("password missing") {
-                true => Self { cause: Cause::Login, code: "PG_LOGIN_REFUSED", what },
+                true => Self { cause: Cause::Login, code: postgres::code::LOGIN, what },
                 false => Self::of_connector(postgres::connection(what)),
             };
         };
         let (cause, code) = match server.code().code() {
-            "28000" | "28P01" => (Cause::Login, "PG_LOGIN_REFUSED"),
-            "3D000" => (Cause::NotFound, "PG_LOGIN_REFUSED"),
+            "28000" | "28P01" => (Cause::Login, postgres::code::LOGIN),
+            "3D000" => (Cause::NotFound, postgres::code::LOGIN),
             "42501" => (Cause::Denied, "PG_PRIVILEGE"),
             _ if server.severity() == "FATAL" => (Cause::Connection, postgres::code::CONNECTION),
             _ => (Cause::Statement, "PG_STATEMENT_FAILED"),

@@ -59,6 +59,17 @@ impl Client<'_> {
         Some(Path::new(&self.variable("HOME")?).join(name))
     }
 
+    /// Returns the absolute path of a file, because the server has another working folder and home
+    /// folder. The path of a file that does not exist is unchanged, since the server may have it.
+    pub(crate) fn absolute(self, path: &str) -> String {
+        let file = match path.strip_prefix("~/") {
+            Some(below) => self.home_file(below),
+            None => std::path::absolute(path).ok(),
+        };
+        let file = file.filter(|file| file.is_file());
+        file.as_deref().and_then(Path::to_str).unwrap_or(path).to_owned()
+    }
+
     /// Returns the name of the operating system's user.
     pub(crate) fn user(self) -> Option<String> {
         whoami::username().ok().or_else(|| self.variable("USER"))

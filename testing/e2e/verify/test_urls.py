@@ -41,7 +41,7 @@ class UrlTest(ReplicateTest):
         )
         self.assertEqual(done.returncode, exit_code, f"{command}\n{done.stdout}{done.stderr}")
         self.assertNotIn("s3cret", done.stdout + done.stderr)
-        return done.stdout if "--print" in command else done.stdout + done.stderr
+        return done.stdout if "--print" in command and not exit_code else done.stdout + done.stderr
 
     def printed(self, url: str) -> dict[str, str]:
         config: dict[str, str] = json.loads(self.call("highwater", "capture", url, "--print"))["config"]
@@ -96,8 +96,46 @@ class Forms(UrlTest):
     def test_an_option_file_does_not_weaken_tls(self) -> None:
         self.write(".my.cnf", "[client]\nskip-ssl\n")
         self.assertEqual(self.printed("mysql://u@h/d?ssl-ca=/ca.pem")["database.ssl.mode"], "verify_ca")
-        self.write(".my.cnf", "[client]\nssl-cipher=AES256-SHA\n")
-        self.assertEqual(self.printed("mysql://u@h/d?ssl-mode=required")["database.ssl.mode"], "required")
+        self.write(".my.cnf", "[client]\nssl-mode=VERIFY_IDENTITY\n")
+        for query, mode in [("useSSL=true", "verify_identity"), ("ssl-mode=required", "required")]:
+            self.assertEqual(self.printed(f"mysql://u@h/d?{query}")["database.ssl.mode"], mode)
+
+    def test_an_option_about_tls_or_the_login_is_obeyed_or_rejected(self) -> None:
+        url = "mysql://u@h/d?ssl-mode=required"
+        for name in ["ssl-cipher", "ssl-crl", "ssl-fp", "ssl-capath", "tls-version", "ssl-passphrase", "password2"]:
+            with self.subTest(name):
+                self.write(".my.cnf", f"[client]\n{name}=s3cret\n")
+                printed = self.call("highwater", "capture", url, "--print", exit_code=2)
+                self.assertRegex(" ".join(printed.split()), f"{name} setting.*no-defaults=true")
+                self.assertEqual(self.printed(f"{url}&no-defaults=true")["database.ssl.mode"], "required")
+        self.write(".my.cnf", "[client]\nssl-crl=/a\n")
+        self.assertEqual(self.printed("mysql://u@h/d?useSSL=false")["database.ssl.mode"], "disabled")
+        self.write(".my.cnf", "[client]\nserver-public-key-path=/a\nssl-verify-server-cert\n")
+        self.assertEqual(self.printed("mysql://u@h/d")["database.ssl.mode"], "verify_identity")
+        self.call("highwater", "capture", "mysql://u@h/d?ssl-mode=preferred", "--print", exit_code=2)
+
+    def test_a_relative_path_becomes_absolute_for_the_server(self) -> None:
+        self.write("ca.pem", "")
+        for path in (os.path.relpath(self.home / "ca.pem"), "~/ca.pem"):
+            for url, key in [("postgres://u@h/d?sslrootcert", "sslrootcert"), ("mysql://u@h/d?ssl-ca", "ssl.truststore")]:
+                stored = Path(self.printed(f"{url}={path}")[f"database.{key}"])
+                self.assertTrue(stored.is_absolute() and stored.samefile(self.home / "ca.pem"), stored)
+
+    def test_require_auth_limits_the_methods_of_the_server(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        target.run(TABLES)
+        for user, methods, rejected in [
+            ("postgres", "scram-sha-256", None),
+            ("legacy", "!password,!none", None),
+            ("clear", "scram-sha-256,md5", "password"),
+            ("open", "!none", "none"),
+        ]:
+            with self.subTest(user):
+                url = source.url(f"{user}:{PASSWORD}") + f"?require_auth={methods}"
+                verified = self.call("highwater", "verify", url, target.url(), exit_code=5 if rejected else 0)
+                self.assertIn(f"method, which is {rejected}" if rejected else "equal", " ".join(verified.split()))
+        url = source.url(f"clear:{PASSWORD}") + "?require_auth=md5"
+        self.assertIn("require_auth does not", self.call("highwater", "capture", url, "--count", "0", exit_code=1))
 
     def test_the_strings_of_drivers_and_providers(self) -> None:
         for url, key, value in [
@@ -116,15 +154,29 @@ class Forms(UrlTest):
             ("DATABASE_URL=postgres://u:s3cret@h/d # production", "dbname", "d"),
             ("u:s3cret@tcp(h:3307)/d?parseTime=true", "port", "3307"),
             ("mysql -h h -P 3307 -u u -ps3cret d", "port", "3307"),
+            ("mysql --no-defaults -A -h h -u u --enable-cleartext-plugin d", "include.list", "d"),
+            ("PGPASSWORD='s3cret x' PGPORT=5433 psql -h h -U u d", "port", "5433"),
+            ("jdbc:postgresql://h/d?user=u&ssl=true&sslmode=prefer", "sslmode", "require"),
+            ("postgres://u@h/d?ssl=false&sslmode=prefer&sslpassword=s3cret", "sslmode", "prefer"),
+            ("mysql://u:s3cret@tcp(h:3307)/d?tls=true&foreign_key_checks=0", "ssl.mode", "verify_identity"),
+            ("jdbc:mysql://h/d?user=u&useCursorFetch=true&dnsSrv=false&padCharsWithSpace=true", "user", "u"),
+            ("mysql2://u@h/d?sslcapath=/etc/ssl/certs&schema_dump=false&default_auth=a", "ssl.mode", "verify_ca"),
+            ('"Db": "Server=h;Port=1;Database=d;User Id=u;Password=s3cret;Ssl Mode=Require",', "dbname", "d"),
+            ("postgres://u:s3cret@h/d?schema_search_path=s&work_mem=1MB", "dbname", "d"),
         ]:
             with self.subTest(url):
                 self.assertEqual(self.printed(url)[f"database.{key}"], value)
+        own = f"127.0.0.1:{self.port}"
         for url, text in [
-            ("postgres://u@h/d?sslcrl=a", "sslcrl"),
-            ("postgres://u@h/d?sslrootcert=system&sslmode=require", "verify-full"),
-            ("mysql://u@h/d?trustCertificateKeyStoreUrl=a", "trustCertificateKeyStoreUrl"),
-            ("host=h password=a s3cret=b", "quotes"),
-            ("postgres://u@h/d;password=s3cret", "separators"),
+            (f"postgres://u@{own}/d?sslcrldir=a", "sslcrldir"),
+            (f"postgres://u@{own}/d?sslcert=a&sslkey=b&sslpassword=s3cret", "pkey"),
+            (f"postgres://u@{own}/d?scram_client_key=s3cret", "scram_client_key"),
+            (f"postgres://u@{own}/d?require_auth=gss", "require_auth"),
+            ("Host=127.0.0.1;Username=u;Integrated Security=true", "Integrated"),
+            (f"postgres://u@{own}/d?sslrootcert=system&sslmode=require", "verify-full"),
+            (f"mysql://u@{own}/d?trustCertificateKeyStoreUrl=a", "trustCertificateKeyStoreUrl"),
+            ("host=127.0.0.1 password=a s3cret=b", "quotes"),
+            (f"postgres://u@{own}/d;password=s3cret", "separators"),
         ]:
             with self.subTest(url):
                 self.assertIn(text, self.call("highwater", "verify", url, url, exit_code=2))
@@ -241,3 +293,34 @@ class Pipelines(UrlTest):
         self.assertIn("not signed", self.call(*verify, exit_code=5))
         self.variables["SSL_CERT_FILE"] = str(self.home / "server.crt")
         self.assertIn("All tables are equal", self.call(*verify))
+
+    def test_a_revoked_certificate_is_rejected_as_by_psql(self) -> None:
+        cluster = Cluster()
+        self.addCleanup(cluster.stop)
+        self.write("ca.cnf", "[ca]\ndefault_ca=a\n[a]\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n")
+        create = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        authority = "openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key"
+        self.shell(f"""set -e; cd {self.home}; touch index; echo 01 > number
+            {create} -subj /CN=ca -out ca.crt -keyout ca.key
+            {create} -subj /CN=db -out server.crt -keyout server.key -CA ca.crt -CAkey ca.key \\
+                -addext subjectAltName=DNS:db.invalid -addext basicConstraints=CA:FALSE
+            {authority} -gencrl -crldays 2 -out empty.crl; {authority} -revoke server.crt
+            {authority} -gencrl -crldays 2 -out revoked.crl""")
+        for name in ("server.crt", "server.key"):
+            cluster.put(name, (self.home / name).read_text())
+        cluster.run(f"ALTER SYSTEM SET ssl = on; {TABLES}")
+        cluster.control("pause", "resume")
+        target = Schema.create("postgres")
+        login = f"port={cluster.port} user=postgres password={PASSWORD} require_auth=scram-sha-256"
+        source = f"host=127.0.0.1 {login} sslrootcert={self.home}/ca.crt sslmode=verify-ca sslcrl={self.home}"
+        self.call("highwater", "replicate", f"{source}/empty.crl", target.url(), "--name", "crl", "--until-caught-up")
+        for end, text in [
+            ("revoked.crl", "is revoked"),
+            ("empty.crl sslmode=verify-full", "is not valid for host"),
+        ]:
+            url = f"{source}/{end}"
+            psql = (f"{cluster.programs}/psql", "-Xw", url.replace("require_auth=scram-sha-256", ""), "-c", "SELECT")
+            self.assertIn("certificate", self.call(*psql, exit_code=2))
+            self.assertIn(text, " ".join(self.call("highwater", "verify", url, target.url(), exit_code=5).split()))
+        printed = self.call("highwater", "capture", f"{source}/revoked.crl", "--count", "0", exit_code=1)
+        self.assertIn("revoked", printed)

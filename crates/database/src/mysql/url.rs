@@ -2,7 +2,6 @@
 //! from the option file, the environment or a default, in that order.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 
@@ -24,16 +23,20 @@ fn meaning(name: &str) -> Option<&'static str> {
         "socket" | "unixsocket" | "socketpath" | "localsocket" => "socket",
         "protocol" => "protocol",
         "user" | "username" | "userid" | "uid" => "user",
-        "password" | "passwd" | "pwd" => "password",
+        "password" | "password1" | "passwd" | "pwd" => "password",
         "database" | "dbname" | "db" => "database",
         "schema" | "currentschema" => "schema",
-        "readdefaultfile" | "defaultsfile" | "defaultsextrafile" | "optionfiles" => "option file",
+        "readdefaultfile" | "defaultsfile" | "defaultsextrafile" | "optionfiles"
+        | "defaultfile" => "option file",
+        "nodefaults" => "no-defaults",
         "sslmode" => "ssl-mode",
-        "ssl" | "usessl" | "tls" => "ssl",
+        "ssl" | "usessl" | "tls" | "enablessl" => "ssl",
         "skipssl" | "disablessl" | "ssldisabled" => "skip-ssl",
         "requiressl" => "require-ssl",
         "verifyservercertificate" | "sslverifycert" => "verify-ca",
-        "sslverifyservercert" | "sslverifyidentity" | "sslcheckhostname" => "verify-identity",
+        "sslverifyservercert" | "sslverifyidentity" | "sslcheckhostname" | "sslverify" => {
+            "verify-identity"
+        }
         "sslaccept" => "sslaccept",
         "sslca" | "serversslcert" => "ssl-ca",
         "sslcert" => "ssl-cert",
@@ -46,6 +49,7 @@ fn meaning(name: &str) -> Option<&'static str> {
         "sslcrl" | "sslcrlpath" => "ssl-crl",
         "sslcipher" | "tlsciphersuites" => "ssl-cipher",
         "sslfp" | "sslfplist" => "ssl-fp",
+        "serverpublickeypath" | "serverrsapublickeyfile" => "server-public-key-path",
         _ => return None,
     })
 }
@@ -81,12 +85,21 @@ pub(crate) fn resolve(
     if certificate.is_empty() && !key.is_empty() {
         return Err("it has ssl-key without ssl-cert".to_owned());
     }
+    let mode = ssl_mode(&all)?;
+    // The key encrypts the password only on a connection without TLS.
+    if all.contains_key("server-public-key-path") && strength(&mode) < strength("required") {
+        return Err(
+            "Highwater cannot obey its server-public-key-path setting; set ssl-mode=required \
+             or a verifying mode instead"
+                .to_owned(),
+        );
+    }
     let keys = connector_keys([
         ("hostname", socket.map_or(host, String::as_str).to_owned()),
         ("port", port.to_string()),
         ("user", user),
         ("password", text("password")),
-        ("ssl.mode", ssl_mode(&all)?),
+        ("ssl.mode", mode),
         ("ssl.truststore", authority),
         ("ssl.keystore", certificate),
         ("ssl.key", key),
@@ -120,6 +133,10 @@ fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
             Some(_) if value.is_empty() => {}
             // Prisma's manual puts a socket's path in parentheses.
             Some("socket") => drop(all.insert("socket", value.trim_matches(['(', ')']).to_owned())),
+            // Go's driver verifies the server unless the value is skip-verify.
+            Some("ssl") if name == "tls" && flag(value) == Some(true) => {
+                all.insert("verify-identity", value.clone());
+            }
             Some(setting) => drop(all.insert(setting, value.clone())),
             // Without a CA file or a verifying mode, the certificate is not verified.
             None if normalized(name) == "trustservercertificate" && flag(value) == Some(true) => {}
@@ -147,21 +164,14 @@ fn add_client_defaults(
     if let Some(missing) = named.as_ref().filter(|file| !file.is_file()) {
         return Err(format!("the option file {} does not exist", missing.display()));
     }
-    let file: Option<PathBuf> = named.or_else(|| client.home_file(".my.cnf"));
-    let mut defaults = Parameters::new();
-    for (name, value) in
-        file.map(|file| option_file::read(client, file, warnings)).unwrap_or_default()
-    {
-        match (meaning(&normalized(&name)), value) {
-            // The other options configure the interactive client.
-            (None | Some("init-command"), _) => {}
-            // This switch asks for a prompt.
-            (Some("password"), None) => drop(defaults.remove("password")),
-            (Some(setting), value) => {
-                drop(defaults.insert(setting, value.unwrap_or("true".into())))
-            }
-        }
-    }
+    let is_wanted = all.get("no-defaults").is_none_or(|value| flag(value) == Some(false));
+    let file = named.or_else(|| client.home_file(".my.cnf").filter(|_| is_wanted));
+    let options = file.map(|file| option_file::read(client, file, warnings)).unwrap_or_default();
+    let own_mode = ssl_mode(all)?;
+    let in_file = |reason: String| {
+        format!("{reason} (in the option file; no-defaults=true in the URL ignores ~/.my.cnf)")
+    };
+    let mut defaults = of_options(options, strength(&own_mode) > 0).map_err(in_file)?;
     // The file's password is for the file's user. For a user in the URL, MYSQL_PWD comes first.
     let is_other_user =
         all.get("user").zip(defaults.get("user")).is_some_and(|(own, other)| own != other);
@@ -186,23 +196,75 @@ fn add_client_defaults(
     if all.contains_key("socket") {
         defaults.remove("protocol");
     }
-    const MODES: [&str; 7] =
-        ["ssl-mode", "ssl", "skip-ssl", "require-ssl", "verify-ca", "verify-identity", "sslaccept"];
-    if MODES.iter().any(|name| all.contains_key(name)) {
-        const TUNING: [&str; 5] = ["ssl-capath", "ssl-crl", "ssl-cipher", "ssl-fp", "tls-version"];
-        defaults.retain(|name, _| {
-            !["ssl-mode", "ssl", "skip-ssl"].contains(name) && !TUNING.contains(name)
-        });
-    }
     // A file that was written for a local server must not turn TLS off for every other server.
     defaults.retain(|name, value| !weakens_tls(name, value));
-    check(&defaults).map_err(|reason| {
-        format!("{reason} (in the option file; an ssl-mode in the URL overrides it)")
-    })?;
+    check(&defaults).map_err(in_file)?;
+    // A switch in the URL, such as useSSL=true, does not weaken the file's mode.
+    let file_mode = ssl_mode(&defaults).map_err(in_file)?;
+    if all.contains_key("ssl-mode") || strength(&own_mode) > strength(&file_mode) {
+        defaults.retain(|name, _| !["ssl-mode", "ssl"].contains(name));
+    }
     for (name, value) in defaults {
         all.entry(name).or_insert(value);
     }
     Ok(())
+}
+
+/// Returns the connection settings among the options of an option file. Unless `may_use_tls`, the
+/// options about TLS are left out.
+///
+/// # Errors
+/// If an unknown option concerns TLS or the login.
+fn of_options(
+    options: Vec<(String, Option<String>)>,
+    may_use_tls: bool,
+) -> Result<Parameters, String> {
+    const HARMLESS: [&str; 2] = ["sslsessiondata", "sslfipsmode"];
+    const REJECTED: [&str; 8] =
+        ["ssl", "tls", "password2", "password3", "loginpath", "dnssrv", "authentication", "oci"];
+    let mut all = Parameters::new();
+    for (name, value) in options {
+        let key = normalized(&name);
+        let starts_with = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
+        if !may_use_tls && starts_with(&["ssl", "tls", "enablessl"]) {
+            continue;
+        }
+        let setting = match key.as_str() {
+            // MariaDB's client accepts this abbreviation.
+            "pass" => Some("password"),
+            "skipsslverifyservercert" | "disablesslverifyservercert" => {
+                all.remove("verify-identity");
+                continue;
+            }
+            _ => meaning(&key),
+        };
+        match (setting, value) {
+            (None, _) if starts_with(&REJECTED) && !starts_with(&HARMLESS) => {
+                // The rest of a malformed line may be a secret.
+                let is_in_name =
+                    |letter: &char| letter.is_ascii_alphanumeric() || "-_".contains(*letter);
+                return Err(cannot_obey(&name.chars().take_while(is_in_name).collect::<String>()));
+            }
+            // The other options configure the interactive client.
+            (None | Some("init-command"), _) => {}
+            // This switch asks for a prompt.
+            (Some("password"), None) => drop(all.remove("password")),
+            (Some(setting), Some(value)) if value.is_empty() => drop(all.remove(setting)),
+            (Some(setting), value) => drop(all.insert(setting, value.unwrap_or("true".into()))),
+        }
+    }
+    Ok(all)
+}
+
+/// Ranks a value of `database.ssl.mode`, from 0 for no TLS. The empty default counts as `preferred`.
+fn strength(mode: &str) -> u8 {
+    match mode {
+        "disabled" | "disable" => 0,
+        "" | "preferred" => 1,
+        "required" | "trust" => 2,
+        "verify_ca" | "verify-ca" => 3,
+        _ => 4,
+    }
 }
 
 /// Returns true if a setting allows a connection without TLS.
@@ -220,7 +282,11 @@ fn check(all: &Parameters) -> Result<(), String> {
     for (&name, value) in all {
         let value = value.to_ascii_lowercase();
         let is_obeyed = match name {
-            "ssl-capath" | "ssl-crl" | "ssl-cipher" | "ssl-fp" => false,
+            "ssl-crl" | "ssl-cipher" | "ssl-fp" => false,
+            // These folders hold the system's CAs.
+            "ssl-capath" => {
+                matches!(value.trim_end_matches('/'), "/etc/ssl/certs" | "/etc/pki/tls/certs")
+            }
             // Highwater offers TLS 1.2 and 1.3.
             "tls-version" => value.contains("1.2"),
             // Highwater's own session settings replace these.
@@ -245,6 +311,7 @@ fn check(all: &Parameters) -> Result<(), String> {
 fn ssl_mode(all: &Parameters) -> Result<String, String> {
     let text = |name: &str| all.get(name).map(|it| it.to_ascii_lowercase()).unwrap_or_default();
     let is_on = |name: &str| flag(&text(name)) == Some(true);
+    let has_authority = all.contains_key("ssl-ca") || all.contains_key("ssl-capath");
     let explicit = text("ssl-mode");
     if explicit == "preferred" && is_on("ssl") {
         return Ok("required".to_owned());
@@ -272,7 +339,7 @@ fn ssl_mode(all: &Parameters) -> Result<String, String> {
         }
         ("", _) if is_on("verify-ca") => "verify_ca",
         // As in the mysql client, a CA file turns verification on.
-        ("", _) if all.contains_key("ssl-ca") && !all.contains_key("verify-ca") => "verify_ca",
+        ("", _) if has_authority && !all.contains_key("verify-ca") => "verify_ca",
         ("", _) if is_on("ssl") || is_on("require-ssl") || all.contains_key("sslaccept") => {
             "required"
         }

@@ -36,6 +36,8 @@ impl Login {
             ("PGSSLROOTCERT", if has_system_roots { ca_bundle() } else { tls.root.clone() }),
             ("PGSSLCERT", tls.certificate.clone()),
             ("PGSSLKEY", tls.key.clone()),
+            ("PGSSLCRL", tls.revoked.clone()),
+            ("PGREQUIREAUTH", self.allowed_methods.join(",")),
             (
                 "PGCHANNELBINDING",
                 ChannelBindingMode::NAMES[tls.channel_binding as usize].to_owned(),

@@ -6,6 +6,8 @@ use highwater_connector::{ConnectorError, ErrorKind};
 pub mod code {
     /// The server cannot be reached, or the connection broke.
     pub const CONNECTION: &str = "PG_CONNECTION";
+    /// The login failed.
+    pub const LOGIN: &str = "PG_LOGIN_REFUSED";
     /// The server does not support TLS.
     pub const TLS_UNAVAILABLE: &str = "PG_TLS_UNAVAILABLE";
     /// The server's certificate is not accepted.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, ErrorKind};
 use tokio_postgres::Client;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
+use super::code;
 use super::hosts::HostList;
 use super::options::Options;
+use super::required_auth::{NOT_ALLOWED, allowed_methods};
 use super::tls::{ChannelBindingMode, Tls, binding_unavailable};
 use super::transport::{Established, Transport};
 
@@ -32,6 +34,8 @@ pub struct Login {
     pub answer_timeout: Duration,
     /// The TLS mode and files.
     pub tls: Tls,
+    /// The authentication methods that the server may use, under libpq's names. Empty: any method.
+    pub allowed_methods: Vec<&'static str>,
     /// All servers that may be used. `host`, `address` and `port` describe one of them.
     pub hosts: HostList,
     /// The user's startup options, without those that would change Highwater's session settings.
@@ -83,6 +87,7 @@ impl Login {
             connect_timeout,
             answer_timeout,
             tls: Tls::new(text)?,
+            allowed_methods: allowed_methods(&text("database.require.auth"))?,
             hosts,
             options: Options::parse(&text("database.options")).forwarded,
             search_path: String::new(),
@@ -127,6 +132,16 @@ impl Login {
                 Some("server did not use channel binding") => {
                     LoginError::Transport(binding_unavailable(&self.host))
                 }
+                Some(what) if what.starts_with(NOT_ALLOWED) => LoginError::Transport(
+                    ConnectorError::stop(
+                        code::LOGIN,
+                        ErrorKind::Source,
+                        what.to_owned(),
+                        "change the user's method in pg_hba.conf, or add the method to \
+                         database.require.auth (require_auth in a URL)",
+                    )
+                    .keeping("everything: no password was sent"),
+                ),
                 _ => LoginError::Server(error),
             }
         })

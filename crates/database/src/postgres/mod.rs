@@ -8,6 +8,8 @@ mod login;
 pub(crate) mod options;
 mod parameters;
 pub(crate) mod password_file;
+mod required_auth;
+mod revocation;
 mod schemas;
 pub(crate) mod service_file;
 mod session;

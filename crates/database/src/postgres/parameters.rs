@@ -44,8 +44,8 @@ pub(super) const KNOWN: [Known; 34] = [
     ),
     known("sslmode", "PGSSLMODE", ""),
     known("sslrootcert", "PGSSLROOTCERT", "sslca rootcertificate"),
-    known("sslcert", "PGSSLCERT", "sslcertificate"),
-    known("sslkey", "PGSSLKEY", ""),
+    known("sslcert", "PGSSLCERT", "sslcertificate clientcertificate"),
+    known("sslkey", "PGSSLKEY", "clientcertificatekey"),
     known("channel_binding", "PGCHANNELBINDING", ""),
     known("requiressl", "PGREQUIRESSL", ""),
     known("sslnegotiation", "PGSSLNEGOTIATION", ""),
@@ -62,7 +62,7 @@ pub(super) const KNOWN: [Known; 34] = [
     known("sslpassword", "", ""),
     known("schema", "", ""),
     known("currentSchema", "", ""),
-    known("search_path", "", ""),
+    known("search_path", "", "schemasearchpath schemaorder"),
     known("pgbouncer", "", ""),
 ];
 
@@ -79,7 +79,7 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
     ];
     let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
     let mut all: Parameters = given.map(|(name, value)| (name, value.clone())).collect();
-    let mut hosts_with_ports = Vec::new();
+    let (mut hosts_with_ports, mut switch) = (Vec::new(), None);
     for (name, value) in &url.parameters {
         let key = normalized(name);
         let is_named = |known: &&Known| {
@@ -92,18 +92,7 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
                 all.insert("host", hosts_with_ports.join(","));
             }
             (Some(known), _) => drop(all.insert(known.name, value.clone())),
-            (_, "ssl") => {
-                let mode =
-                    flag(value).map_or(value.as_str(), |on| if on { "require" } else { "disable" });
-                // A switch never weakens an explicit mode.
-                let is_optional =
-                    all.get("sslmode").is_some_and(|it| it == "allow" || it == "prefer");
-                if is_optional && mode == "require"
-                    || !url.parameters.iter().any(|(other, _)| normalized(other) == "sslmode")
-                {
-                    all.insert("sslmode", mode.to_owned());
-                }
-            }
+            (_, "ssl") => switch = Some(switched_mode(value)),
             (_, "unixsock") => {
                 let (folder, port) =
                     value.rsplit_once("/.s.PGSQL.").ok_or_else(|| cannot_obey(name))?;
@@ -119,14 +108,32 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
             _ => ignore(url, name)?,
         }
     }
+    // The switch `ssl` can tighten an optional mode, and never weakens a mode.
+    let explicit = normalized(all.get("sslmode").map_or("", String::as_str));
+    let is_optional = explicit == "allow" || explicit == "prefer";
+    if let Some(mode) =
+        switch.filter(|mode| explicit.is_empty() || is_optional && *mode != "disable")
+    {
+        all.insert("sslmode", mode.to_owned());
+    }
     Ok(all)
+}
+
+/// Returns the `sslmode` that a value of the parameter `ssl` stands for.
+fn switched_mode(value: &str) -> &str {
+    match (flag(value), normalized(value).as_str()) {
+        (Some(true), _) | (_, r#"{"rejectunauthorized":false}"#) => "require",
+        (Some(false), _) => "disable",
+        (_, r#"{"rejectunauthorized":true}"#) => "verify-full",
+        _ => value,
+    }
 }
 
 /// Rejects the TLS and login settings that Highwater does not implement.
 pub(super) fn check(all: &Parameters) -> Result<(), String> {
     for (&name, value) in all {
         let accepted: &[&str] = match name {
-            "sslcrl" | "sslcrldir" | "require_auth" | "requirepeer" | "sslpassword" => &[],
+            "sslcrldir" | "requirepeer" => &[],
             "gssencmode" => &["disable", "prefer", "allow"],
             "sslsni" => &["1"],
             "sslcertmode" => &["allow", "disable"],
@@ -152,7 +159,8 @@ pub(super) fn ssl_mode(all: &Parameters) -> Result<&'static str, String> {
         "disable" => "disable",
         "" | "allow" | "prefer" | "require" if is("sslaccept", "strict") => "verify-full",
         "" if is("sslrootcert", "system") => "verify-full",
-        "" if is("requiressl", "1") || is("sslnegotiation", "direct") => "require",
+        "" | "allow" | "prefer" if is("requiressl", "1") => "require",
+        "" if is("sslnegotiation", "direct") => "require",
         "" => "",
         // `allow` also accepts both kinds of connection.
         "allow" | "prefer" => "prefer",

@@ -5,6 +5,7 @@
 //! certificate is used without a restart.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_net::tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -12,6 +13,7 @@ use highwater_net::tls::rustls::{CertificateError, Error, RootCertStore};
 use highwater_net::tls::{self, ClientConfig, Identity, Verification, pem};
 
 use super::code;
+use super::revocation::RevocationVerifier;
 
 /// The value of `sslrootcert` that selects the operating system's root certificates.
 pub(super) const SYSTEM_ROOTS: &str = "system";
@@ -85,6 +87,8 @@ pub struct Tls {
     pub certificate: String,
     /// The private key of the client certificate, PEM or PKCS#8 DER.
     pub key: String,
+    /// Certificate revocation lists, PEM. They apply only if the server is verified.
+    pub revoked: String,
     /// The value of `database.channel.binding`.
     pub channel_binding: ChannelBindingMode,
 }
@@ -99,6 +103,7 @@ impl Tls {
             root: text("database.sslrootcert"),
             certificate: text("database.sslcert"),
             key: text("database.sslkey"),
+            revoked: text("database.sslcrl"),
             channel_binding: match text("database.channel.binding").as_str() {
                 "disable" => ChannelBindingMode::Disable,
                 "require" => ChannelBindingMode::Require,
@@ -125,6 +130,12 @@ impl Tls {
     /// If a file is unreadable or has the wrong content.
     pub async fn config(&self) -> Result<ClientConfig, ConnectorError> {
         let verification = self.verification().await?;
+        let roots = match &verification {
+            Verification::Chain(roots) | Verification::Full(roots) if !self.revoked.is_empty() => {
+                Some(roots.clone())
+            }
+            _ => None,
+        };
         let identity =
             if self.certificate.is_empty() { None } else { Some(self.identity().await?) };
         let mut config = tls::client_config(verification, identity).map_err(|error| {
@@ -133,6 +144,19 @@ impl Tls {
                 self.certificate, self.key
             ))
         })?;
+        if let Some(roots) = roots {
+            let lists = read("database.sslcrl", &self.revoked).await?;
+            let provider = Arc::clone(config.crypto_provider());
+            let verifies_host = self.mode == SslMode::VerifyFull;
+            let verifier = RevocationVerifier::new(roots, &lists, provider, verifies_host);
+            let verifier = verifier.ok_or_else(|| {
+                unusable(format!(
+                    "database.sslcrl {} must contain revocation lists of version 2 in PEM format",
+                    self.revoked
+                ))
+            })?;
+            config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        }
         // As in libpq: ALPN keeps a server of another protocol from accepting the connection.
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(config)
@@ -250,6 +274,16 @@ fn certificate(host: &str, why: &CertificateError) -> ConnectorError {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => (
             format!("is not valid yet: {why}"),
             "correct the system clocks, or give the server a certificate that is valid now",
+        ),
+        CertificateError::Revoked => (
+            "is revoked by a list in database.sslcrl".to_owned(),
+            "give the server a new certificate, then SELECT pg_reload_conf()",
+        ),
+        CertificateError::UnknownRevocationStatus
+        | CertificateError::ExpiredRevocationList
+        | CertificateError::ExpiredRevocationListContext { .. } => (
+            "is not covered by a current list in database.sslcrl".to_owned(),
+            "put the current revocation list of each CA in the server's chain into the database.sslcrl file",
         ),
         other => (
             format!("was rejected: {other}"),

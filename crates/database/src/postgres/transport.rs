@@ -22,6 +22,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::channel_binding::server_end_point;
+use super::required_auth::AuthGuard;
 use super::tls::{ChannelBindingMode, SslMode, binding_unavailable, tls_error};
 use super::{Login, code, connection};
 
@@ -59,6 +60,8 @@ pub struct Transport {
     /// The cleartext password message that this transport refuses to send. Set only if a TLS
     /// handshake failed and the connection fell back to plaintext.
     withheld: Option<BytesMut>,
+    /// The check of the server's authentication method. It is removed after the login.
+    guard: Option<AuthGuard>,
 }
 
 impl Transport {
@@ -67,7 +70,8 @@ impl Transport {
     /// # Errors
     /// When the server is unreachable, or the required TLS cannot be established.
     pub async fn open(login: &Login) -> Result<Self, ConnectorError> {
-        let transport = Self::negotiate(login).await?;
+        let guard = AuthGuard::new(&login.allowed_methods);
+        let transport = Self { guard, ..Self::negotiate(login).await? };
         match (login.tls.channel_binding, &transport.binding) {
             (ChannelBindingMode::Require, None) => Err(binding_unavailable(&login.host)),
             (ChannelBindingMode::Disable, _) => Ok(Self { binding: None, ..transport }),
@@ -105,7 +109,13 @@ impl Transport {
     }
 
     fn plain(stream: impl Stream + 'static) -> Self {
-        Self { stream: Box::new(stream), encrypted: false, binding: None, withheld: None }
+        Self {
+            stream: Box::new(stream),
+            encrypted: false,
+            binding: None,
+            withheld: None,
+            guard: None,
+        }
     }
 
     async fn encrypt(login: &Login, mut tcp: TcpStream) -> Result<Self, ConnectorError> {
@@ -126,7 +136,7 @@ impl Transport {
             .map_err(|error| handshake(login, &error))?;
         let certificates = stream.get_ref().1.peer_certificates();
         let binding = certificates.and_then(<[_]>::first).and_then(|first| server_end_point(first));
-        Ok(Self { stream: Box::new(stream), encrypted: true, binding, withheld: None })
+        Ok(Self { stream: Box::new(stream), encrypted: true, binding, withheld: None, guard: None })
     }
 
     /// Returns true if the connection uses TLS.
@@ -201,7 +211,17 @@ impl AsyncRead for Transport {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let start = buf.filled().len();
+        std::task::ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        match self.guard.as_mut().map(|guard| guard.inspect(&buf.filled()[start..])) {
+            Some(Err(what)) => {
+                buf.set_filled(start);
+                return Poll::Ready(Err(io::Error::other(what)));
+            }
+            Some(Ok(true)) => self.guard = None,
+            Some(Ok(false)) | None => {}
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

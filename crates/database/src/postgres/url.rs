@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::hosts::{Host, name_and_port};
 use super::options::Options;
 use super::parameters::{self, KNOWN, Parameters};
+use super::required_auth::allowed_methods;
 use super::{SchemaChoice, SchemaParameter, password_file, service_file};
 use crate::settings::{Client, connector_keys, needs_client};
 use crate::url::port_number;
@@ -67,6 +68,7 @@ pub(crate) fn resolve(
         ("password", password),
         ("dbname", database.clone()),
         ("options", options.forwarded),
+        ("require.auth", allowed_methods(&text("require_auth"))?.join(",")),
         ("target.session.attrs", parameters::session_attributes(&all)?.to_owned()),
         ("connect.timeout.ms", seconds.map(|it| (it * 1000).to_string()).unwrap_or_default()),
     ]));
@@ -214,7 +216,7 @@ fn tls_parts(
     all: &Parameters,
     client: Option<Client<'_>>,
     has_password: bool,
-) -> Result<[(&'static str, String); 5], String> {
+) -> Result<[(&'static str, String); 6], String> {
     let mode = parameters::ssl_mode(all)?;
     let [mut root, mut certificate, mut key] =
         ["sslrootcert", "sslcert", "sslkey"].map(|name| all.get(name).cloned());
@@ -237,12 +239,22 @@ fn tls_parts(
     if all.get("sslcertmode").is_some_and(|mode| mode == "disable") {
         (certificate, key) = (None, None);
     }
+    // As in libpq, the password has no effect without a key.
+    if key.is_some() && all.contains_key("sslpassword") {
+        return Err(
+            "it has sslpassword, but Highwater cannot read an encrypted key; decrypt the key \
+                    with openssl pkey -in KEY -out NEW, and remove sslpassword"
+                .to_owned(),
+        );
+    }
+    let revoked = all.get("sslcrl").cloned().or_else(|| root.as_ref().and(default("root.crl")));
     let binding = all.get("channel_binding").map(|mode| mode.to_ascii_lowercase());
     Ok([
         ("sslmode", mode.to_owned()),
         ("sslrootcert", root.unwrap_or_default()),
         ("sslcert", certificate.unwrap_or_default()),
         ("sslkey", key.unwrap_or_default()),
+        ("sslcrl", revoked.unwrap_or_default()),
         ("channel.binding", binding.unwrap_or_default()),
     ])
 }

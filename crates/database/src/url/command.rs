@@ -1,6 +1,7 @@
 //! Parses the command lines of `psql`, `mysql` and `mariadb`, which hosting providers print as
 //! connection strings.
 
+use super::parameters::is_variable;
 use super::{DatabaseUrl, Syntax, unwrapped_url};
 
 const UNKNOWN_OPTION: &str = "its command has an option that is not about the connection";
@@ -8,7 +9,8 @@ const UNKNOWN_OPTION: &str = "its command has an option that is not about the co
 /// Returns the URL scheme for a command line that starts with `psql`, `mysql` or `mariadb`, or
 /// `None` for any other text.
 pub(super) fn scheme(text: &str) -> Option<&'static str> {
-    match text.split_once(char::is_whitespace)?.0 {
+    let mut words = text.split_whitespace().skip_while(|word| is_assignment(word));
+    match words.next().filter(|_| words.next().is_some())? {
         "psql" => Some("postgres"),
         "mysql" => Some("mysql"),
         "mariadb" => Some("mariadb"),
@@ -19,8 +21,12 @@ pub(super) fn scheme(text: &str) -> Option<&'static str> {
 /// Returns the command's options as the parameters of a URL.
 pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
     let is_psql = scheme == "postgres";
-    let mut words = words(text)?.into_iter().skip(1);
+    let mut words = words(text)?.into_iter();
     let (mut options, mut operands) = (Vec::new(), Vec::new());
+    // This also consumes the program's name.
+    for assignment in words.by_ref().take_while(|word| is_assignment(word)) {
+        options.extend(assignment.split_once('=').map(|(name, value)| pair(name, value)));
+    }
     while let Some(word) = words.next() {
         let (name, attached) = match (word.strip_prefix("--"), word.strip_prefix('-')) {
             (Some(long), _) => long.split_once('=').unwrap_or((long, "")),
@@ -36,7 +42,9 @@ pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
         let value = match (name, attached) {
             // These options control the password prompt.
             ("password" | "no-password", "") => continue,
-            ("ssl" | "skip-ssl" | "ssl-verify-server-cert" | "compress", "") => "true".to_owned(),
+            // These options configure the interactive client.
+            ("no-auto-rehash" | "no-psqlrc", "") => continue,
+            (_, "") if is_switch(name) => "true".to_owned(),
             (_, "") => words.next().ok_or("an option of its command has no value")?,
             _ => attached.to_owned(),
         };
@@ -64,6 +72,19 @@ pub(super) fn parse(scheme: &str, text: &str) -> Result<DatabaseUrl, String> {
     Ok(url)
 }
 
+/// Returns true for a word such as `PGPASSWORD=…`, which sets a variable for the command after it.
+fn is_assignment(word: &str) -> bool {
+    word.split_once('=').is_some_and(|(name, _)| is_variable(name))
+}
+
+/// Returns true if a long option of the `mysql` client takes no value.
+fn is_switch(name: &str) -> bool {
+    const SWITCHES: [&str; 5] =
+        ["ssl", "ssl-verify-server-cert", "compress", "get-server-public-key", "local-infile"];
+    SWITCHES.contains(&name)
+        || ["skip-", "no-", "enable-", "disable-"].iter().any(|start| name.starts_with(start))
+}
+
 fn pair(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
@@ -76,6 +97,9 @@ fn long_name(letter: &str, is_psql: bool) -> Option<&'static str> {
         ("d", true) | ("D", false) => "dbname",
         ("W" | "w", true) | ("p", false) => "password",
         ("S", false) => "socket",
+        ("C", false) => "compress",
+        ("A", false) => "no-auto-rehash",
+        ("X", true) => "no-psqlrc",
         _ => return None,
     })
 }

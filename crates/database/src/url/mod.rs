@@ -153,7 +153,9 @@ impl DatabaseUrl {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         // MySQL Shell puts a socket's path in parentheses.
-        let socket = rest.strip_prefix('(').and_then(|rest| rest.split_once(")/"));
+        // Go's migration tools do the same with any address, after the name of its network.
+        let enclosed = ["(", "tcp(", "unix("].iter().find_map(|start| rest.strip_prefix(start));
+        let socket = enclosed.and_then(|rest| rest.split_once(")/"));
         let (addresses, database) = socket.or_else(|| rest.split_once('/')).unwrap_or((rest, ""));
         if addresses.contains(',') && scheme != "postgres" {
             return Err("it lists several hosts; name the primary server only".to_owned());

@@ -6,7 +6,7 @@ use super::DatabaseUrl;
 /// affect TLS or the login.
 const SENSITIVE: &str = "ssl tls cert crypt trust secur auth pass pwd secret token credential \
     user role login gss krb kerberos jaas iam peer schema searchpath catalog database dbname \
-    socket proxy plugin factory init file portnumber";
+    socket proxy plugin factory init file portnumber scram sspi pubkey publickey";
 
 /// Substrings that mark an unknown URL parameter as safe to ignore, because it only tunes a
 /// driver's timeouts, pool, caches, logging or type conversions.
@@ -17,7 +17,9 @@ const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buf
     isolation readonly application appname program client balanc failover recheck multi pipelin \
     stream interpolate escape legacy compat strict version protocol metadata warning error \
     pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables \
-    length async atomic state procedure truncat instant placeholder quot advisor migration fallback";
+    length async atomic state procedure truncat instant placeholder quot advisor migration fallback \
+    savepoint interceptor deadlock thread telemetry counter preload composite float fractional \
+    blob locator scroll emulate resource jmx replica";
 
 /// The URL parameters that are always ignored, although the `SENSITIVE` and `TUNING` substring
 /// checks would reject them.
@@ -32,6 +34,30 @@ const HARMLESS: &str = "logintimeout sockettimeout sslresponsetimeout sslcompres
     disablemariadbdriver permitmysqlscheme schemacachepath tcpusertimeout initialpoolsize \
     keepaliveinitialdelay convertinfinitydatetime usepipelineauth useconfigs usepure paranoid \
     nesttables hideunprivilegedobjects";
+
+/// More URL parameters that are always ignored. The entries belong to MariaDB's client, pgjdbc,
+/// Connector/J, Npgsql, Go's drivers, Node's drivers, Python's drivers, and Rails.
+const HARMLESS_BY_DRIVER: [&str; 8] = [
+    "skipsslverifyservercert disablesslverifyservercert",
+    "classloaderstrategy gssresponsetimeout gssusedefaultcreds pemkeyalgorithm scrammaxiterations \
+     sspiserviceclass usespnego xmlfactoryfactory",
+    "allownanandinf autogeneratetestcasescript defaultauthenticationplugin \
+     disconnectonexpiredpasswords ignorenontxtables overridesupportsintegrityenhancementfacility \
+     padcharswithspace pedantic populateinsertrowwithdefaultvalues profilereventhandler \
+     queryinfocachefactory parseinfocachefactory serverconfigcachefactory serveraffinityorder \
+     ultradevhack usecursorfetch usehostsinprivileges autodeserialize",
+    "kerberosservicename includerealm socketreceivebuffersize socketsendbuffersize \
+     continuousprocessing usesslstream",
+    "allowoldpasswords foreignkeychecks uniquechecks krbspn workmem",
+    "keepaliveinitialdelaymillis enablechannelbinding insecureauth disableeval gracefulend",
+    "authplugin conv raw engine",
+    "schemadump schemaformat seeds databasetasks foreignkeys insertreturning template secureauth \
+     defaultauth automaticclose",
+];
+
+/// Switches for features that Highwater lacks. They are accepted if they are off.
+const HARMLESS_IF_OFF: &str = "integratedsecurity checkcertificaterevocation dnssrv sslinline \
+    fipscompliantjsse directtls";
 
 /// Returns a parameter's name in lower case and without separators, so that `ssl-mode`, `ssl_mode`
 /// and `sslMode` are equal.
@@ -64,7 +90,11 @@ pub(crate) fn ignore(url: &DatabaseUrl, name: &str) -> Result<(), String> {
     let has_part = |parts: &str| parts.split_whitespace().any(|part| key.contains(part));
     // "use" and a word that begins with r, as in useReadAheadInput, is not about the user.
     let is_switch = name.starts_with("useR");
-    let is_harmless = HARMLESS.split_whitespace().any(|known| known == key);
+    let is_in = |names: &str| names.split_whitespace().any(|known| known == key);
+    let mut values = url.parameters.iter().filter(|(other, _)| other == name);
+    let is_harmless = is_in(HARMLESS)
+        || HARMLESS_BY_DRIVER.into_iter().any(is_in)
+        || is_in(HARMLESS_IF_OFF) && values.all(|(_, value)| flag(value) == Some(false));
     match (has_part(SENSITIVE), has_part(TUNING)) {
         _ if is_harmless || is_switch => Ok(()),
         (false, true) => Ok(()),
@@ -78,4 +108,11 @@ pub(crate) fn ignore(url: &DatabaseUrl, name: &str) -> Result<(), String> {
 /// Returns the error for a known parameter whose value Highwater cannot obey.
 pub(crate) fn cannot_obey(name: &str) -> String {
     format!("Highwater cannot obey its {name} setting; remove it to connect without it")
+}
+
+/// Returns true if a name is that of an environment variable of the databases' clients, such as
+/// `PGPASSWORD` or `MYSQL_PWD`.
+pub(crate) fn is_variable(name: &str) -> bool {
+    (name.starts_with("PG") || name.starts_with("MYSQL_"))
+        && name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
 }

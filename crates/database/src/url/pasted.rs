@@ -11,7 +11,10 @@ const MAX_LAYERS: usize = 4;
 pub fn unwrapped_url(text: &str) -> &str {
     let mut text = text.trim_start_matches('\u{feff}').trim();
     for _ in 0..MAX_LAYERS {
-        text = unquoted(text).or_else(|| assigned(text)).map_or(text, str::trim);
+        text = member(text)
+            .or_else(|| unquoted(text))
+            .or_else(|| assigned(text))
+            .map_or(text, str::trim);
     }
     text
 }
@@ -42,4 +45,11 @@ fn assigned(text: &str) -> Option<&str> {
     let is_comment = |(_, comment): &(&str, &str)| is_url && !comment.contains(['@', '"', '\'']);
     let value = value.split_once(" # ").filter(is_comment).map_or(value, |(url, _)| url);
     (is_url_name || is_url && !super::parameters::is_secret(&name)).then_some(value)
+}
+
+/// Returns the value of a JSON member, `"NAME": "VALUE"`, with its quotes.
+fn member(text: &str) -> Option<&str> {
+    let (name, value) = text.strip_prefix('"')?.split_once("\":")?;
+    let is_name = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    (is_name && value.trim_start().starts_with('"')).then_some(value)
 }

@@ -68,11 +68,18 @@ fn scheme(pairs: &[(String, String)]) -> Option<&'static str> {
     };
     let host = given("host").or_else(|| given("server")).unwrap_or_default();
     let names = |parts: &[&str]| parts.iter().any(|part| host.contains(part));
+    let mode = given("sslmode").unwrap_or_default().to_ascii_lowercase();
     match given("port") {
         Some("5432" | "6432" | "6543") => Some("postgres"),
         Some("3306") => Some("mysql"),
         _ if names(&["postgres", ".supabase.", ".neon.tech"]) => Some("postgres"),
         _ if names(&["mysql", "mariadb"]) => Some("mysql"),
+        // Npgsql and MySQL's drivers spell their TLS modes differently.
+        _ if ["required", "preferred", "none"].iter().any(|end| mode.ends_with(end)) => {
+            Some("mysql")
+        }
+        _ if ["require", "prefer", "disable"].contains(&mode.as_str()) => Some("postgres"),
+        _ if given("userid").is_some_and(|user| user.starts_with("postgres")) => Some("postgres"),
         _ if given("host").is_some() => Some("postgres"),
         // SQL Server's driver has no Port property.
         Some(_) if given("uid").is_some() => Some("mysql"),

@@ -20,11 +20,13 @@ const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
 
 /// Pairs of a database URL query parameter and its connector setting, without the `database.`
 /// prefix. Used to print a database's URL.
-const URL_PARAMETERS: [(&str, &str); 12] = [
+const URL_PARAMETERS: [(&str, &str); 14] = [
     ("sslmode", "sslmode"),
     ("sslrootcert", "sslrootcert"),
     ("sslcert", "sslcert"),
     ("sslkey", "sslkey"),
+    ("sslcrl", "sslcrl"),
+    ("require_auth", "require.auth"),
     ("channel_binding", "channel.binding"),
     ("hostaddr", "hostaddr"),
     ("target_session_attrs", "target.session.attrs"),

@@ -40,6 +40,10 @@ fn login_keys() -> Vec<ConfigKey> {
         "database.user": String, None, High;
         /// Password of the user. Leave empty if the server does not require one.
         "database.password": Password, Some(""), High;
+        /// Authentication methods that the server may use, as in libpq's require_auth: a
+        /// comma-separated list of scram-sha-256, md5, password and none, or of such names after !
+        /// to forbid them. Empty: any method.
+        "database.require.auth": String, Some(""), Low;
         /// Database whose changes are captured. A replication slot covers one database.
         "database.dbname": String, None, High;
         /// Connection timeout in milliseconds, 100 to 600000.
@@ -70,6 +74,9 @@ fn tls_keys() -> Vec<ConfigKey> {
         "database.sslcert": Path, Some(""), Medium;
         /// File with the private key of database.sslcert: PEM or PKCS#8 DER, without a passphrase.
         "database.sslkey": Path, Some(""), Medium;
+        /// PEM file of certificate revocation lists, as in libpq's sslcrl. If the server is verified,
+        /// the file must have a current list from each CA in the server's chain.
+        "database.sslcrl": Path, Some(""), Medium;
         /// SCRAM channel binding, as in libpq's channel_binding. prefer: used if the server offers it.
         /// require: a login without it fails before the password is used.
         "database.channel.binding": Choice(&ChannelBindingMode::NAMES), Some("prefer"), Medium;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{AllowedPaths, UrlForm, UrlSettings};
-use highwater_database::{unwrapped_url, url_scheme};
+use highwater_database::{DatabaseUrl, unwrapped_url, url_scheme};
 use highwater_worker::Plugin;
 use serde_json::{Map, Value};
 
@@ -209,7 +209,10 @@ pub(crate) fn url_form(url: &str, plugins: Plugins) -> Result<&'static dyn UrlFo
         let known = forms.iter().flat_map(|form| form.schemes());
         let known = known.map(|scheme| format!("{scheme}://")).collect::<Vec<_>>().join(", ");
         let cause = match scheme.is_empty() {
-            true => format!("it has no scheme, such as {known}"),
+            // A list of properties has no scheme, and its parser knows the cause.
+            true => (DatabaseUrl::parse(url).err())
+                .filter(|cause| !cause.starts_with("it has no scheme"))
+                .unwrap_or_else(|| format!("it has no scheme, such as {known}")),
             false => format!("only {known} are supported"),
         };
         invalid_url(
