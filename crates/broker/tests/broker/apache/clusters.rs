@@ -65,7 +65,7 @@ pub(crate) fn both<T: Debug + PartialEq>(ask: impl Fn(&mut Side) -> T) -> T {
 }
 
 impl Clusters {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self { apache: Apache::start(), ours: Ours::start(tempfile::tempdir().unwrap()) }
     }
 }

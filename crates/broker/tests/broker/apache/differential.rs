@@ -6,7 +6,7 @@
 
 use std::io::Write;
 use std::iter;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Instant;
 
 use highwater_protocol::InitProducerIdRequest;
@@ -15,7 +15,7 @@ use crate::apache::administration::{
     alter_configs, create_partitions, create_topics, delete_topics, describe_cluster,
     describe_configs, incremental_alter_configs, list_partition_reassignments, metadata,
 };
-use crate::apache::clusters::clusters;
+use crate::apache::clusters::Clusters;
 use crate::apache::groups::{
     TOPIC, delete_groups, describe_groups, find_coordinator, heartbeat, join_group, leave_group,
     list_groups, offset_commit, offset_delete, offset_fetch, sync_group,
@@ -118,10 +118,10 @@ pub(crate) fn tell(text: &str) {
 
 /// Runs `percent` percent of the total steps, drawn from `menu`.
 fn run(menu: &Menu, percent: u64) {
-    // The runs use the same topic names.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let clusters = clusters();
+    // Other tests restart their Kafka node, which raises the coordinator epoch in its transaction
+    // markers. So the runs have their own brokers. They take turns, because they share topic names.
+    static CLUSTERS: LazyLock<Mutex<Clusters>> = LazyLock::new(|| Mutex::new(Clusters::start()));
+    let clusters = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
     let seed = highwater_testkit::seed();
     let steps = u64::from(highwater_testkit::rounds(STEPS)) * percent / 100;
     tell(&format!("HW_SEED={seed}, {steps} steps"));
