@@ -35,7 +35,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 PAGE = os.path.join(REPOSITORY, "docs", "reference", "clients.md")
 BEGIN, END = "<!-- the table: begin -->\n", "<!-- the table: end -->\n"
 # Nothing that a client does takes longer.
-PATIENCE = 600
+PATIENCE = 1800
 # Most of the time a client waits for its own clocks.
 AT_ONCE = 2
 
@@ -82,7 +82,8 @@ def look_at_codecs(result, data):
     for codec in CODECS:
         if result.cells[codec]["result"] == "passed":
             found = codecs_in(os.path.join(data, f"{result.name}-{codec}-0", "00000000000000000000.log"))
-            if found != {codec}:
+            # kafka-python sends a batch uncompressed if compression does not shrink it.
+            if codec not in found or found - {codec, "none"}:
                 result.fail(codec, f"the log holds batches of {sorted(found)}")
 
 

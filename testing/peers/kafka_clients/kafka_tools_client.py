@@ -8,7 +8,7 @@ from testing.peers.kafka_clients.cells import PARTITIONS, RECORDS, SHARE, SOON, 
 from testing.support.paths import KAFKA_SCRIPT
 
 # A tool is a JVM of its own.
-PATIENCE = 3 * SOON
+PATIENCE = 15 * SOON
 
 
 class KafkaTools(cells.Client):

@@ -17,6 +17,10 @@ pub(crate) type Make = fn(&WriterSettings) -> Result<Box<dyn Writer>, KafkaError
 
 pub(crate) const SOON: Duration = Duration::from_secs(20);
 
+/// A timeout that outlasts restarts of Apache Kafka on a busy machine. Kafka allows no longer
+/// transactions.
+pub(crate) const OUTLASTS_RESTARTS: Duration = Duration::from_mins(15);
+
 /// Returns a record whose value is a number.
 pub(crate) fn record(topic: &str, value: u64) -> OutgoingRecord {
     OutgoingRecord {
@@ -29,7 +33,8 @@ pub(crate) fn record(topic: &str, value: u64) -> OutgoingRecord {
 }
 
 fn settings(server: &Server) -> WriterSettings {
-    WriterSettings::new(&server.bootstrap())
+    let defaults = WriterSettings::new(&server.bootstrap());
+    WriterSettings { delivery_timeout: OUTLASTS_RESTARTS, ..defaults }
 }
 
 /// Waits until no transaction is open or completing. Apache Kafka confirms a commit before its

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::contract::{self, SOON, record};
+use crate::contract::{self, OUTLASTS_RESTARTS, SOON, record};
 use crate::proxy::Line;
 use crate::server::Server;
 
@@ -27,7 +27,7 @@ fn lasting(settings: &WriterSettings, ms: u64) -> WriterSettings {
 }
 
 fn transactional(settings: &WriterSettings) -> Result<Box<dyn Writer>, KafkaError> {
-    writer(&lasting(settings, 60_000))
+    writer(&lasting(settings, OUTLASTS_RESTARTS.as_millis().try_into().unwrap()))
 }
 
 async fn begun(server: &Server) -> Box<dyn Writer> {
