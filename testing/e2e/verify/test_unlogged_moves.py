@@ -57,7 +57,8 @@ class UnloggedMoves(ReplicateTest):
 
     def test_the_printed_statement_releases_a_column(self) -> None:
         self.start(["t"], "MINIMAL")
-        self.source.run("SET sql_log_bin = 0; ALTER TABLE t MODIFY card text AFTER note, ADD city text DEFAULT ('Oslo')")
+        self.source.run("""SET sql_log_bin = 0;
+            ALTER TABLE t MODIFY card text AFTER note, ADD city text DEFAULT ('Oslo')""")
         self.catch_up()
         self.assertNotIn("Oslo", self.trail())
         for _ in ("note", "a", "b", "city"):

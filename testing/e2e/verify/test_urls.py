@@ -116,8 +116,9 @@ class Forms(UrlTest):
 
     def test_a_relative_path_becomes_absolute_for_the_server(self) -> None:
         self.write("ca.pem", "")
+        keys = {"postgres://u@h/d?sslrootcert": "sslrootcert", "mysql://u@h/d?ssl-ca": "ssl.truststore"}
         for path in (os.path.relpath(self.home / "ca.pem"), "~/ca.pem"):
-            for url, key in [("postgres://u@h/d?sslrootcert", "sslrootcert"), ("mysql://u@h/d?ssl-ca", "ssl.truststore")]:
+            for url, key in keys.items():
                 stored = Path(self.printed(f"{url}={path}")[f"database.{key}"])
                 self.assertTrue(stored.is_absolute() and stored.samefile(self.home / "ca.pem"), stored)
 

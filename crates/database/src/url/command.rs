@@ -9,8 +9,12 @@ const UNKNOWN_OPTION: &str = "its command has an option that is not about the co
 /// Returns the URL scheme for a command line that starts with `psql`, `mysql` or `mariadb`, or
 /// `None` for any other text.
 pub(super) fn scheme(text: &str) -> Option<&'static str> {
-    let mut words = text.split_whitespace().skip_while(|word| is_assignment(word));
-    match words.next().filter(|_| words.next().is_some())? {
+    let first = text.split_once(char::is_whitespace)?.0;
+    let program = match is_assignment(first) {
+        true => words(text).ok()?.into_iter().find(|word| !is_assignment(word))?,
+        false => first.to_owned(),
+    };
+    match program.as_str() {
         "psql" => Some("postgres"),
         "mysql" => Some("mysql"),
         "mariadb" => Some("mariadb"),
