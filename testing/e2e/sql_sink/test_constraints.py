@@ -66,7 +66,7 @@ class Behaviour:
         self.let_a_row_wait()
         self.highwater("connector", "patch", self.name, "unique.checks.deferred=false", "write.mode=history")
         self.follow("SQL_SINK_TABLE", "unique.checks.deferred")
-        self.waits()
+        self.wait("the row waits again", lambda: self.fact("rows_waiting"))
         self.source("UPDATE w SET seat = 5 WHERE id = 1")
         self.shows("SELECT * FROM w", "1|5", "2|1")
 
@@ -152,7 +152,8 @@ class Postgres(Behaviour, Constrained):
     def record_events(self):
         self.target("""CREATE SEQUENCE scans; SELECT nextval('scans');
             CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-                IF TG_LEVEL = 'ROW' THEN INSERT INTO fired VALUES (left(TG_OP, 1)); ELSE PERFORM nextval('scans'); END IF;
+                IF TG_LEVEL = 'ROW' THEN INSERT INTO fired VALUES (left(TG_OP, 1));
+                ELSE PERFORM nextval('scans'); END IF;
                 RETURN NULL; END $$;
             CREATE TRIGGER each_row AFTER UPDATE OR DELETE ON bag FOR EACH ROW EXECUTE FUNCTION note();
             CREATE TRIGGER each_scan AFTER UPDATE OR DELETE ON bag EXECUTE FUNCTION note()""")

@@ -93,7 +93,7 @@ const POSTGRES: &str = "WITH named AS (SELECT c.oid AS id FROM json_array_elemen
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Feature {
     /// The kind of feature: `storage`, `view`, `policy`, `firing`, `link` or `deferrable`, as the
-    /// [`POSTGRES`] query returns it.
+    /// [`POSTGRES`] query returns it, or `hidden` for a MySQL table whose triggers are not listed.
     kind: String,
     description: String,
     removal: String,
