@@ -137,6 +137,9 @@ class Behaviour:
         self.assertLess(self.scans() - before, 50)
         self.shows("SELECT event, count(*) FROM fired GROUP BY 1", "U|402", "D|200")
         self.source("BEGIN; UPDATE bag SET n = -n WHERE n < 6; UPDATE bag SET n = n * 2 WHERE n < 0; COMMIT")
+        self.settle()
+        self.source("""BEGIN; INSERT INTO bag SELECT * FROM bag WHERE n > 198;
+            DELETE FROM bag WHERE ctid IN (SELECT max(ctid) FROM bag WHERE n > 198 GROUP BY n); COMMIT""")
         self.has_no_warning()
         url = self.config()["connection.url"].replace("//", f"//sink:{self.config()['connection.password']}@")
         source = f"postgres://open@127.0.0.1:{self.cluster.port}/{self.name}"

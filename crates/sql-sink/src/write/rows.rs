@@ -53,6 +53,12 @@ fn is_incomplete(entry: &Entry) -> bool {
     misses_actions || *is_partial && matches!(action, Action::Insert(_))
 }
 
+/// Returns true if a step's statements depend on a query that counts the copies of its old rows.
+fn counts_copies(engine: Engine, step: &Step<'_>) -> bool {
+    let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
+    engine == Engine::MySql && has_no_key && step.rows.len() > 1
+}
+
 impl Applier {
     /// Applies row changes. If a record is rejected, the transaction is left as it was before the
     /// call.
@@ -141,35 +147,35 @@ impl Applier {
         steps: &[Step<'_>],
         must_find_rows: bool,
     ) -> Result<()> {
-        let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
-        let mut plan = Plan { is_cleanup, must_find_rows, ..Plan::default() };
-        let engine = self.settings.engine();
-        for step in steps {
-            let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
-            if engine == Engine::MySql && has_no_key && step.rows.len() > 1 {
-                for changes in BulkChange::of(step) {
-                    let census = self.target.query(&changes.census()).await?;
-                    plan.statements.extend(changes.statements(&census));
-                }
-            } else {
-                let keys = self.running_snapshot(step.binding).await?;
-                plan.statements.extend(engine.statements(step, keys.as_ref()));
-            }
-            plan.tables.resize(plan.statements.len(), step.binding);
-        }
         let rows = entries.iter().filter_map(Entry::action).filter_map(|(_, action)| action.row());
         let mut counts = Counts { rows: rows.count() as u64, ..Counts::default() };
+        let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
+        let (engine, mut plan, mut changed) = (self.settings.engine(), Plan::default(), Vec::new());
+        // A step that counts its rows first must see the results of all earlier steps.
+        let parts: Vec<_> = steps.chunk_by(|_, next| !counts_copies(engine, next)).collect();
+        let mut undo = vec![Statement::from(UNDO.to_owned()), RELEASE.to_owned().into()];
+        if parts.len() > 1 {
+            self.target.execute("SAVEPOINT parts").await?;
+            undo.push("ROLLBACK TO SAVEPOINT parts".to_owned().into());
+        }
+        for part in parts {
+            let mut part = Plan { is_cleanup, must_find_rows, ..self.plan_steps(part).await? };
+            if part.statements.is_empty() {
+                continue;
+            }
+            match self.run(&mut part).await {
+                Err(error) if error.retry == Retry::Never => {
+                    return self.target.run(&undo).await.and(Err(error));
+                }
+                rows => changed.extend(rows?),
+            }
+            plan.statements.append(&mut part.statements);
+            plan.tables.append(&mut part.tables);
+        }
         if plan.statements.is_empty() {
             self.counts += counts;
             return Ok(());
         }
-        let changed = match self.run(&mut plan).await {
-            Err(error) if error.retry == Retry::Never => {
-                let undo = [UNDO, RELEASE].map(|sql| sql.to_owned().into());
-                return self.target.run(&undo).await.and(Err(error));
-            }
-            changed => changed?,
-        };
         self.check_assumptions(steps).await?;
         let incomplete = entries.iter().filter(|entry| is_incomplete(entry));
         let mut defective: Vec<_> = incomplete.filter_map(|it| it.binding.as_deref()).collect();
@@ -189,6 +195,24 @@ impl Applier {
         }
         self.counts += counts;
         Ok(())
+    }
+
+    /// Returns the statements of consecutive steps.
+    async fn plan_steps<'a>(&mut self, steps: &[Step<'a>]) -> Result<Plan<'a>> {
+        let (engine, mut plan) = (self.settings.engine(), Plan::default());
+        for step in steps {
+            if counts_copies(engine, step) {
+                for changes in BulkChange::of(step) {
+                    let census = self.target.query(&changes.census()).await?;
+                    plan.statements.extend(changes.statements(&census));
+                }
+            } else {
+                let keys = self.running_snapshot(step.binding).await?;
+                plan.statements.extend(engine.statements(step, keys.as_ref()));
+            }
+            plan.tables.resize(plan.statements.len(), step.binding);
+        }
+        Ok(plan)
     }
 
     /// Runs the planned statements inside a savepoint, and returns the row count of each. On an
