@@ -81,6 +81,9 @@ class EmptyTarget(ReplicateTest):
         self.assertNotIn("warning  left out", printed)
         return printed
 
+    def start_again(self, source: Schema, target: Schema) -> None:
+        self.assertNotIn("warning  left out", self.replicate(source, target, FULL))
+
     def assert_same(self, source: Schema, target: Schema, *queries: str) -> None:
         for query in queries:
             self.assertEqual(target.run(query), source.run(query), query)
@@ -169,9 +172,22 @@ class EmptyTarget(ReplicateTest):
     def test_a_function_of_the_target_is_not_replaced(self) -> None:
         source, target = self.databases("postgres", "postgres")
         for database, value in ((source, 1), (target, 2)):
+            database.run(f"CREATE FUNCTION sized(char(2), int[]) RETURNS int LANGUAGE sql AS 'SELECT {value}'")
             database.run(f"CREATE FUNCTION answer() RETURNS int LANGUAGE sql AS 'SELECT {value}'")
         self.assertIn("its own object of this name", self.replicate(source, target, FULL))
-        self.assertEqual(target.run("SELECT answer()"), "2")
+        self.assertEqual(target.run("SELECT answer(), sized('', '{}')"), "2|2")
+
+    def test_overloads_and_equal_routines_of_the_target_are_no_conflict(self) -> None:
+        source, target = self.databases("postgres", "postgres")
+        for database in (source, target):
+            database.run("CREATE FUNCTION same(varchar, int[]) RETURNS int LANGUAGE sql AS 'SELECT 1'")
+        target.run("CREATE FUNCTION twice(text) RETURNS text LANGUAGE sql AS 'SELECT $1 || $1'")
+        self.start(source, target)
+        self.assert_same(source, target, "SELECT doubled FROM client")
+        self.start_again(source, target)
+        source.run("CREATE OR REPLACE FUNCTION same(varchar, int[]) RETURNS int LANGUAGE sql AS 'SELECT 2'")
+        self.start_again(source, target)
+        self.assertEqual(target.run("SELECT twice('a'::text), twice(2), same('', '{}')"), "aa|4|2")
 
     def test_the_cutover_creates_what_the_user_could_not_bypass(self) -> None:
         source, target = self.databases("postgres", "postgres")

@@ -121,6 +121,22 @@ fn postgres_index(source: &Table, index: &Object) -> String {
     format!("({})", index.columns.iter().map(part).collect::<Vec<_>>().join(", "))
 }
 
+/// Returns the `ON DELETE` and `ON UPDATE` clauses with which the MySQL `table` gets a PostgreSQL
+/// foreign key. Returns `None` if InnoDB cannot enforce the key.
+fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
+    let columns = || key.columns.iter().filter_map(|name| table.column(name));
+    // InnoDB has no SET DEFAULT, and no SET NULL for only some of the columns.
+    if key.actions.contains("DEFAULT")
+        || key.definition.contains(" SET NULL (")
+        || columns().any(is_large)
+    {
+        return None;
+    }
+    // PostgreSQL accepts SET NULL on a NOT NULL column, and then rejects the parent's change.
+    let can_be_null = columns().all(|column| column.is_nullable);
+    Some(key.actions.replace("SET NULL", if can_be_null { "SET NULL" } else { "RESTRICT" }))
+}
+
 /// One column of a MySQL index.
 struct Part {
     /// The quoted name of the column.
@@ -196,21 +212,18 @@ impl Translator<'_> {
         let name = engine.quoted(&wanted.name);
         wanted.is_constraint = kind == ObjectKind::ForeignKey;
         wanted.definition = match (kind, engine) {
-            // InnoDB has no SET DEFAULT.
-            (ObjectKind::ForeignKey, _) if object.actions.contains("DEFAULT") => {
-                return Err(Reason::Unsupported);
-            }
             (ObjectKind::ForeignKey, _) => {
-                let start = if engine == Engine::MySql {
-                    format!("CONSTRAINT {name} ")
-                } else {
-                    String::new()
+                let (start, actions) = match engine {
+                    Engine::Postgres => (String::new(), object.actions.clone()),
+                    Engine::MySql => (
+                        format!("CONSTRAINT {name} "),
+                        mysql_actions(object, table).ok_or(Reason::Unsupported)?,
+                    ),
                 };
                 let columns = quoted_list(engine, &object.columns);
                 let parent_columns = quoted_list(engine, &object.parent_columns);
                 format!(
-                    "{start}FOREIGN KEY ({columns}) REFERENCES {parent} ({parent_columns}){}",
-                    object.actions
+                    "{start}FOREIGN KEY ({columns}) REFERENCES {parent} ({parent_columns}){actions}"
                 )
             }
             (_, Engine::Postgres) => postgres_index(source, object),
