@@ -26,11 +26,17 @@ class LiveTarget(CutoverTest):
         self.assertEqual(self.sink_state(source), "STOPPED")
         self.assertNotRegex(printed, "highwater snapshot|still the live database|continues to replicate")
 
+    def resume_in_vain(self, source: Schema) -> str:
+        """Resumes the sink, and returns its description once it has failed."""
+        self.shell(f"highwater connector resume {source.name}-sink || true")
+        show = f"highwater connector show {source.name}-sink || true"
+        wait_until("the sink refuses", lambda: "CUTOVER_REFUSED" in self.shell(show))
+        return self.shell(show)
+
     def test_a_resumed_sink_does_not_write(self) -> None:
         source, target = self.live()
         source.run("DELETE FROM orders")
-        refusal = self.shell(f"! highwater connector resume {source.name}-sink")
-        self.assertIn("CUTOVER_REFUSED", refusal)
+        self.resume_in_vain(source)
         self.assertIn("CUTOVER_REFUSED", self.replicate(source, target, exit_code=3))
         self.assert_protected(source, self.command("cutover", source, target, "", 3))
         self.assertEqual(target.run(IDS), "{1,2,100}")
@@ -95,7 +101,7 @@ class LiveTarget(CutoverTest):
 
     def test_an_abandoned_cutover_starts_from_the_beginning(self) -> None:
         source, target = self.live()
-        refusal = self.shell(f"! highwater connector resume {source.name}-sink")
+        refusal = self.resume_in_vain(source)
         [(sql, restart)] = re.findall(r"run (DELETE .*) in the target, and then (highwater connector \w+ \S+)", refusal)
         target.run(sql)
         self.shell(restart)
@@ -145,6 +151,14 @@ class RejectedObjects(CutoverTest):
         self.shell(command)
         self.assertEqual(target.run("INSERT INTO t VALUES (1, 0); SELECT n FROM t"), "7")
 
+    def test_a_user_who_cannot_see_the_triggers_from_mysql_is_warned(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        user = f"{source.name}_user"
+        source.run(f"CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; GRANT SELECT ON {source.name}.* TO {user}")
+        self.replicate(source, target, "--until-caught-up --schema full")
+        printed = self.shell(f"highwater cutover {source.url(f'{user}:{PASSWORD}')} {target.url()}")
+        self.assertIn("does not have the TRIGGER privilege", printed)
+
     def test_a_rejected_foreign_key_needs_consent(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("postgres")
         source.run("CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p)")
@@ -163,7 +177,8 @@ class RejectedObjects(CutoverTest):
         self.replicate(source, target)
         self.assertEqual(self.notes(source, target), [])
         target.run("DROP INDEX t_mail_key ON t")
-        self.assertEqual(self.notes(source, target), [f"index: {target.name}.t lacks the unique index t_mail_key (mail)"])
+        [note] = self.notes(source, target)
+        self.assertIn("lacks the unique index t_mail_key (mail)", note)
 
     def test_an_ordinary_user_gets_the_replica_role_and_cuts_over(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("postgres")

@@ -203,7 +203,9 @@ impl Run {
 impl SinkTask for SqlSinkTask {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
         self.context = Some(context);
-        let target = Target::connect(&self.settings).await?;
+        let mut target = Target::connect(&self.settings).await?;
+        // `open` checks this too, but only a failed start is reported to whoever resumed the sink.
+        target.refuse_live_target().await?;
         Arc::make_mut(&mut self.settings).name_format.keeps_schema = !target.has_url_schema;
         self.target = Some(target);
         Ok(())
