@@ -2,6 +2,7 @@
 
 # suite: part=verify only=deletes_and_updates,filled_under_another_name
 # suite: part=replicate-command full
+# suite: part=verify-mysql-8.4 only=only_the_source mysql=8.4 full repeat
 
 import hashlib
 import threading
@@ -122,8 +123,9 @@ class Cascades(Pipeline):
             self.printed = self.catch_up()
             self.addCleanup(self.paste, "Remove", self.printed)
             printed = self.catch_up("""DELETE FROM p WHERE id = 'a';
-                INSERT INTO c VALUES (3, '東京'), (4, '京都'), (5, 'straße');
-                DELETE FROM p WHERE id IN ('b', '東京'); UPDATE p SET id = 'ober' WHERE id = 'über'""")
+                INSERT INTO c VALUES (3, '東京'), (4, '京都');
+                DELETE FROM p WHERE id IN ('b', '東京'); UPDATE p SET id = 'ober' WHERE id = 'über';
+                INSERT INTO c VALUES (5, 'straße'); DELETE FROM p WHERE id = 'ober'""")
             self.assertNotIn("could not be applied", printed)
             self.verify()
             self.assertIn("could not be applied", self.catch_up("DELETE FROM p WHERE id = 'strasse'"))
