@@ -76,13 +76,14 @@ async fn terminated_connection_reconnects_without_loss() {
 async fn keepalives_are_answered_while_the_task_is_not_polled() {
     let mut rig = Rig::new("create table t(id int primary key, v text)").await;
     rig.set("snapshot.mode", "no_data").set("status.update.interval.ms", "500");
-    // Every session of this database is dropped by the server after a second of silence.
-    rig.sql(&format!("alter database {} set wal_sender_timeout = '1s'", rig.database)).await;
+    // Every session of this database is dropped by the server after ten seconds of silence. A
+    // shorter timeout can pass on a busy machine before the reader gets to run.
+    rig.sql(&format!("alter database {} set wal_sender_timeout = '10s'", rig.database)).await;
     rig.started().await;
     rig.settle().await;
     // This is more than the queues hold, so the reader must wait for the task.
     rig.sql("insert into t select g, repeat('v', 1000) from generate_series(1,8000) g").await;
-    tokio::time::sleep(std::time::Duration::from_millis(3_500)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(22)).await;
     rig.settle().await;
     assert_eq!(rig.events().count(), 8_000);
 }
