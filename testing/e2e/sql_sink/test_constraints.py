@@ -172,6 +172,17 @@ class Postgres(Behaviour, Constrained):
         self.source("UPDATE w SET seat = 5 WHERE id = 1")
         self.shows("SELECT * FROM w", "1|5", "2|1")
 
+    def test_other_constraints_stay_deferred(self):
+        self.source(FAMILY.format(unique="", key=""))
+        self.target(FAMILY.format(unique="", key=f"{KEY} DEFERRABLE"))
+        self.let_a_row_wait(index="UNIQUE DEFERRABLE")
+        self.stop()
+        self.source("""BEGIN; INSERT INTO a VALUES (1, 1, 1); INSERT INTO z VALUES (1);
+            INSERT INTO w VALUES (3, 3); COMMIT""")
+        self.target("INSERT INTO w VALUES (9, 3)")
+        self.resume({"errors.tolerance": "all"})
+        self.shows("SELECT id FROM a", "1")
+
     def test_a_row_waits_for_an_index_of_one_partition(self):
         table = """CREATE TABLE w (id int PRIMARY KEY, seat int) PARTITION BY HASH (id);
             CREATE TABLE part PARTITION OF w FOR VALUES WITH (MODULUS 1, REMAINDER 0);"""

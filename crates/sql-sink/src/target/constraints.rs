@@ -73,6 +73,21 @@ impl Target {
         self.execute(sql).await.map(drop)
     }
 
+    /// Ends the deferral of one kind of PostgreSQL constraint in the open transaction.
+    pub(crate) async fn check_immediately(&mut self, kind: Violation) -> Result<()> {
+        let types = if kind == Violation::Unique { "'p', 'u', 'x'" } else { "'f'" };
+        let sql = format!(
+            "SELECT DISTINCT format('%I.%I', nspname, conname) FROM pg_catalog.pg_constraint
+             JOIN pg_catalog.pg_namespace n ON n.oid = connamespace WHERE condeferrable AND contype IN ({types})
+             AND has_schema_privilege(n.oid, 'USAGE') AND NOT pg_is_other_temp_schema(n.oid)"
+        );
+        let names = self.query(&sql).await?.concat().join(", ");
+        if !names.is_empty() {
+            self.execute(format!("SET CONSTRAINTS {names} IMMEDIATE")).await?;
+        }
+        Ok(())
+    }
+
     fn named_like(&self, pattern: &str) -> String {
         let connector = literal(&self.connector);
         format!("FROM {TABLES} WHERE connector = {connector} AND target_table LIKE '{pattern}'")

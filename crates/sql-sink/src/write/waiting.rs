@@ -401,9 +401,10 @@ impl Applier {
 
     /// Inserts the waiting rows before a schema change, which can rename their tables and columns.
     /// A row of the changed table that cannot be inserted is discarded, and its table is reported.
-    pub(super) async fn release_waiting(&mut self, shape: &Shape) -> Result<()> {
+    /// Returns true if that happened.
+    pub(super) async fn release_waiting(&mut self, shape: &Shape) -> Result<bool> {
         let Some(waiting) = self.waiting.as_ref().filter(|all| !all.rows.is_empty()) else {
-            return Ok(());
+            return Ok(false);
         };
         let (ids, mut tables) = (Vec::from_iter(waiting.rows.keys().cloned()), HashMap::new());
         if self.settings.engine() == Engine::Postgres {
@@ -422,10 +423,11 @@ impl Applier {
         }
         let lost =
             self.waiting.as_mut().map(|all| all.remove(|_, row| changed.contains(&row.table)));
+        let has_lost_rows = lost.as_ref().is_some_and(|names| !names.is_empty());
         for name in lost.unwrap_or_default() {
             self.target.note_named(name, CopyEvent::Unfilled).await?;
         }
-        self.store_waiting().await
+        self.store_waiting().await.map(|()| has_lost_rows)
     }
 
     /// Deletes rows without changing any other table. Returns false if the target does not allow that.

@@ -30,9 +30,6 @@ const IDLE_CHECK: Duration = Duration::from_secs(5);
 /// backoff.
 const ATTEMPTS: u32 = 3;
 
-/// Runs PostgreSQL's deferred checks, and defers no further ones in the transaction.
-const CHECK_CONSTRAINTS: &str = "SET CONSTRAINTS ALL IMMEDIATE";
-
 /// A group of queued records, with the semaphore permit that reserves their space in the writer's
 /// queue.
 pub(super) struct Parcel {
@@ -246,21 +243,18 @@ impl Writer {
     }
 
     async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
-        let (mut attempt, mut stopped, mut is_immediate) = (1, None, false);
+        let (mut attempt, mut stopped, mut immediate) = (1, None, Vec::new());
         loop {
             if !self.is_open {
                 self.applier.begin().await?;
             }
-            if is_immediate {
-                self.applier.target.execute(CHECK_CONSTRAINTS).await?;
+            for kind in &immediate {
+                self.applier.target.check_immediately(*kind).await?;
             }
             let Err((at, error)) = self.applier.apply(&batch).await else {
-                if is_immediate || !self.violates_deferred_constraint(&batch).await? {
-                    break;
-                }
                 // Only an immediate check shows which row must wait, or be written without checks.
-                self.applier.target.execute("ROLLBACK").await?;
-                is_immediate = true;
+                let Some(kind) = self.deferred_violation(&batch, &immediate).await? else { break };
+                immediate.push(kind);
                 continue;
             };
             if self.is_open || error.code == code::CONNECTION || stopped.is_some() {
@@ -287,25 +281,35 @@ impl Writer {
         stopped.map_or(Ok(()), Err)
     }
 
-    /// Returns true if a PostgreSQL transaction that holds only `batch` could not commit, because
-    /// of a deferred constraint that the settings let the sink get past.
-    async fn violates_deferred_constraint(&mut self, batch: &[Entry]) -> Result<bool> {
-        let settings = &self.applier.settings;
-        let (may_wait, may_suspend) =
-            (self.applier.waiting.is_some(), settings.suspends_foreign_keys);
+    /// Runs the deferred checks of a PostgreSQL transaction that holds only `batch`. If the sink can
+    /// get past a violation, rolls the transaction back and returns the kind of constraint.
+    ///
+    /// `immediate` has the kinds that were already checked for each row.
+    async fn deferred_violation(
+        &mut self,
+        batch: &[Entry],
+        immediate: &[Violation],
+    ) -> Result<Option<Violation>> {
+        let (settings, may_wait) = (&self.applier.settings, self.applier.waiting.is_some());
         let is_checked = settings.engine() == Engine::Postgres && settings.checks_foreign_keys;
         let is_whole = !self.is_open && batch.last().is_none_or(|entry| entry.is_boundary);
-        if !(is_checked && is_whole && (may_wait || may_suspend)) {
-            return Ok(false);
+        if !(is_checked && is_whole && (may_wait || settings.suspends_foreign_keys)) {
+            return Ok(None);
         }
-        let Err(error) = self.applier.target.execute(CHECK_CONSTRAINTS).await else {
-            return Ok(false);
+        let Err(error) = self.applier.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await else {
+            return Ok(None);
         };
-        match Violation::of(&error) {
-            Some(Violation::Unique) if may_wait => Ok(true),
-            Some(Violation::ForeignKey) if may_suspend => Ok(true),
-            _ => Err(untolerated(error)),
-        }
+        let Some(kind) = Violation::of(&error).filter(|kind| !immediate.contains(kind)) else {
+            return Err(untolerated(error));
+        };
+        // The second transaction only tests the privilege to suspend foreign keys.
+        self.applier.target.execute("ROLLBACK; BEGIN").await?;
+        let can_pass = match kind {
+            Violation::Unique => may_wait,
+            Violation::ForeignKey => self.applier.suspend_foreign_keys().await?,
+        };
+        self.applier.target.execute("ROLLBACK").await?;
+        if can_pass { Ok(Some(kind)) } else { Err(untolerated(error)) }
     }
 
     fn advance(&mut self, batch: &[Entry]) {

@@ -191,7 +191,11 @@ impl Features {
             "hidden",
             "these tables may have triggers that would change the copy, because MySQL shows triggers only to a \
              user with the TRIGGER privilege",
-            "to accept any triggers, add --sink-set foreign.key.checks=true",
+            // That setting would also let foreign keys stop the first copy.
+            match self.of("link").next() {
+                None => "to accept any triggers, add --sink-set foreign.key.checks=true",
+                Some(_) => "",
+            },
         );
         obstacles.extend(hidden.map(|hidden| Obstacle { exit: Exit::Denied, ..hidden }));
         let is_needed =
