@@ -16,6 +16,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
         let key = row.transaction;
+        self.warn_if_partial(row);
         self.close_large_objects(key)?;
         let commit = CommitPoint { key, at: row.at };
         self.progress.check_released(&commit)?;
@@ -23,6 +24,21 @@ impl<O: RecordOutput> Engine<O> {
         self.publish(commit, row.time_us)?;
         self.unlist(key, row.at.scn);
         Ok(())
+    }
+
+    /// Warns at the first commit of a transaction that began before `cdc.start.scn` and ended before
+    /// the first start. The database did not list it as open, so its earlier changes were not mined.
+    fn warn_if_partial(&mut self, commit: &RedoRow) {
+        let Some(backlog) = &self.first_backlog else { return };
+        let (key, start) = (commit.transaction, *backlog.start());
+        if backlog.contains(&commit.at.scn) && !key.xid.is_zero() && !self.buffer.has_start(key) {
+            self.first_backlog = None;
+            self.warn_until_restart(format!(
+                "transaction {key}, and possibly others, began before cdc.start.scn={start} and committed \
+                 after it, so changes before that SCN are missing; unless a previous connector delivered \
+                 them, request a snapshot of the captured tables"
+            ));
+        }
     }
 
     fn publish(&mut self, commit: CommitPoint, time_us: i64) -> Result<(), Stopped> {

@@ -153,6 +153,9 @@ impl<O: RecordOutput> Engine<O> {
             return self.index_ddl(row, &class, sql);
         }
         let Some(table) = named(row) else { return Ok(()) };
+        if class == DdlClass::Partition && !self.was_acknowledged(row)? {
+            self.mark_exchanged(&table, sql);
+        }
         match &class {
             DdlClass::Rename { to } if !self.settings.tables.captures(&table) => {
                 self.layouts.note_rename(&table, &to.beside(&table));

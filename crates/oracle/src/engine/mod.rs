@@ -26,6 +26,7 @@ mod startup;
 mod table_check;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -138,6 +139,9 @@ pub struct Engine<O> {
     miner: Miner,
     layouts: Layouts,
     buffer: Buffer,
+    /// The SCNs from `cdc.start.scn` to the database's SCN at the first start. `None` after a
+    /// restart, and once a partial transaction has been reported.
+    first_backlog: Option<RangeInclusive<Scn>>,
     lobs: LobAssembler,
     withholding: excluded_columns::ColumnRedactor,
     orphans: OrphanWatch,

@@ -9,6 +9,7 @@ use super::Engine;
 use super::output::RecordOutput;
 use super::snapshot_reader::Chunk;
 use crate::TableName;
+use crate::schema::ddl_class::exchanges_with;
 use crate::schema::{Ddl, Effect, LayoutVersion, silent_change};
 
 /// The reason that the status gives for every stale table. The log has the details, because the
@@ -49,6 +50,17 @@ impl<O: RecordOutput> Engine<O> {
                     self.mark_stale(ddl.table);
                 }
             }
+        }
+    }
+
+    /// Marks a captured table as stale if a statement exchanged it with a partition of `altered`.
+    pub(super) fn mark_exchanged(&mut self, altered: &TableName, sql: &str) {
+        let captured = self.captured().map(|version| version.table.clone());
+        let exchanged: Vec<_> =
+            captured.filter(|table| exchanges_with(sql, altered, table)).collect();
+        for table in exchanged {
+            tracing::warn!("{table} is stale: it was exchanged with a partition of {altered}");
+            self.mark_stale(&table);
         }
     }
 

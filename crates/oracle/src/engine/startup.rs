@@ -84,6 +84,7 @@ impl<O: RecordOutput> Engine<O> {
             session,
             layouts,
             buffer,
+            first_backlog: None,
             lobs: LobAssembler::new(settings.lobs),
             withholding: ColumnRedactor::new(settings.columns.clone(), settings.output.quoting),
             orphans: OrphanWatch::new(settings.orphans, Instant::now()),
@@ -119,6 +120,14 @@ impl<O: RecordOutput> Engine<O> {
             engine.notify_progress("STARTED", Vec::new());
             if engine.miner.topology().is_standby() {
                 engine.warn_until_restart(STANDBY_WARNING.to_owned());
+            }
+            if let Some(scn) = engine.settings.mining.start_scn {
+                // A task that restarts before such a transaction commits cannot recognize it.
+                tracing::warn!(
+                    "a transaction that was open at cdc.start.scn={scn} and has already committed \
+                     arrives without its earlier changes"
+                );
+                engine.first_backlog = Some(scn..=engine.ask(|session| session.current_scn())?);
             }
         }
         Ok(engine)

@@ -1,6 +1,7 @@
 //! Classifies a DDL statement by its first words. Its actual effect is read from the dictionary.
 
 use super::ddl_words::{Word, Words, words};
+use crate::TableName;
 
 /// An object name as written in a statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -179,6 +180,22 @@ pub(crate) fn table_named(sql: &str) -> Option<WrittenName> {
         return None;
     }
     name(&mut rest)
+}
+
+/// Returns true if a statement exchanges a partition of the table `altered` with the table `other`.
+///
+/// The redo does not have the session's schema. Unless the statement implies that schema, a name
+/// without an owner matches a table of any owner.
+pub(crate) fn exchanges_with(sql: &str, altered: &TableName, other: &TableName) -> bool {
+    let mut rest = words(sql);
+    if !["ALTER", "TABLE"].iter().all(|keyword| rest.next().is_some_and(|word| word.is(keyword))) {
+        return false;
+    }
+    let Some(first) = name(&mut rest) else { return false };
+    let is_exchange = begins_with(&rest, &["EXCHANGE"]) && rest.any(|word| word.is("TABLE"));
+    let Some(second) = name(&mut rest).filter(|_| is_exchange) else { return false };
+    let is_any_owner = second.owner.is_none() && first.owner.is_some();
+    second.beside(if is_any_owner { other } else { altered }) == *other && altered.pdb == other.pdb
 }
 
 /// The kind of object that CREATE or DROP names.

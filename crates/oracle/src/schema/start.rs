@@ -104,7 +104,12 @@ impl Layouts {
         let has_skipped = self.skipped != Skipped::Nothing;
         if current.fits(&layout, &key) {
             // Skipped statements may have given the same names to other columns.
-            if !matches!(self.skipped, Skipped::From(scn) if last_ddl.is_after(scn)) {
+            let may_have_missed_ddl = match self.skipped {
+                Skipped::Nothing => false,
+                Skipped::From(scn) => last_ddl.is_after(scn),
+                Skipped::Unknown => last_ddl.is_after(current.from),
+            };
+            if !may_have_missed_ddl {
                 return Ok(None);
             }
             let mut version = first(versions, layout, key, resume.scn, !is_ahead);

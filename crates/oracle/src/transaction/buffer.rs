@@ -79,6 +79,11 @@ impl Buffer {
         }
     }
 
+    /// Returns true if the START row of an open transaction was recorded.
+    pub(crate) fn has_start(&self, key: TransactionKey) -> bool {
+        self.starts.get(key).is_some()
+    }
+
     /// Adds a change to its transaction. The first change opens the transaction.
     ///
     /// # Errors

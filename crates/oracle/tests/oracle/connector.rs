@@ -3,6 +3,7 @@
 mod debezium;
 mod operator_actions;
 mod takeover;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -346,3 +346,25 @@ proptest! {
         let _ = (classify(&sql), refreshes_objects(&sql));
     }
 }
+
+#[test]
+fn an_exchange_affects_the_table_after_with_table() {
+    let table =
+        |owner: &str, name: &str| TableName { pdb: None, owner: owner.into(), table: name.into() };
+    for (sql, owner, expected) in [
+        ("alter table t exchange partition p with table u", "HR", true),
+        ("alter table t exchange partition p with table u", "APP", false),
+        ("alter table hr.t exchange subpartition p with table u", "APP", true),
+        (
+            "alter table t exchange partition for (1) with table app.\"U\" with validation",
+            "APP",
+            true,
+        ),
+        ("alter table hr.t exchange partition p with table app.u", "HR", false),
+        ("alter table t exchange partition p with table v", "HR", false),
+        ("alter table t add (n nt) nested table u store as n_rows", "HR", false),
+        ("create table t for exchange with table u", "HR", false),
+    ] {
+        assert_eq!(exchanges_with(sql, &table("HR", "T"), &table(owner, "U")), expected, "{sql}");
+    }
+}

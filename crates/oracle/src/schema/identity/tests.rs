@@ -234,6 +234,8 @@ fn skipped_ddl_that_reuses_the_hidden_name_withholds_the_columns_before_it() {
     assert_eq!(visible(skipped, &same, LastDdl::At(Scn(60))), ["ID"]);
     assert_eq!(visible(skipped, &same, LastDdl::At(Scn(40))), ["ID", "A"]);
     assert_eq!(visible(Skipped::Nothing, &same, LastDdl::At(Scn(60))), ["ID", "A"]);
+    assert_eq!(visible(Skipped::Unknown, &same, LastDdl::At(Scn(101))), ["ID"]);
+    assert_eq!(visible(Skipped::Unknown, &same, LastDdl::At(Scn(100))), ["ID", "A"]);
     assert_eq!(visible(Skipped::Unknown, &["ID", "A", "SSN", "B"], LastDdl::LongAgo), ["ID", "B"]);
 }
 
