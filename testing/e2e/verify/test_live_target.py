@@ -99,6 +99,33 @@ class LiveTarget(CutoverTest):
         wait_until("the phase is stored", lambda: "removing" in target.run("TABLE highwater_tables"))
         self.assertIn("--finish", self.command("cutover", source, target, "", 3))
 
+    def test_a_sink_that_a_kill_leaves_running_applies_nothing_later(self) -> None:
+        source, target = self.live()
+        source.run("DELETE FROM orders WHERE id = 1")
+        target.run(GATE)
+        with self.held(source, target, "applying", "--apply-changes") as child:
+            child.kill()
+        wait_until("the phase is stored", lambda: "applying" in target.run("TABLE highwater_tables"))
+        source.run("TRUNCATE orders")
+        wait_until("the trail has it", lambda: '"op":"t"' in self.shell(f"highwater topic read {source.name}"))
+        self.shell(f"highwater connector resume {source.name}-sink")
+        wait_until("the sink has written", lambda: target.run(IDS) != "{1,2,100}")
+        self.assertIn("CUTOVER_REFUSED", self.replicate(source, target, exit_code=3))
+        self.assert_protected(source, self.command("cutover", source, target, "--finish", 3))
+        self.assertEqual(target.run(IDS), "{2,100}")
+
+    def test_definitions_of_a_live_target_are_kept(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        function = "CREATE OR REPLACE FUNCTION answer() RETURNS int LANGUAGE sql AS 'SELECT {}'"
+        source.run(function.format(1))
+        self.replicate(source, target, "--until-caught-up --schema full")
+        self.command("cutover", source, target)
+        target.run(function.format(2))
+        self.command("cutover", source, target, "--apply-changes")
+        self.assertEqual(target.run("SELECT answer()"), "2")
+        self.resume_in_vain(source)
+        self.command("cutover", source, target, "--finish")
+
     def test_an_abandoned_cutover_starts_from_the_beginning(self) -> None:
         source, target = self.live()
         refusal = self.resume_in_vain(source)
@@ -146,6 +173,7 @@ class RejectedObjects(CutoverTest):
         for _ in range(2):
             printed = self.shell(command, 3)
             self.assertIn("rejected trigger mark", printed)
+        self.shell(f"{command} --apply-changes", 3)
         self.shell(f"{command} --finish", 3)
         target.run(statements(printed))
         self.shell(command)

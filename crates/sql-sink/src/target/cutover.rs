@@ -14,13 +14,14 @@ use crate::sql::literal;
 const RELEASED: [&str; 4] = ["stopped", "reopened", "done", "removing"];
 
 impl Target {
-    /// Fails if a cut-over has stopped this connector for good.
-    pub(crate) async fn refuse_live_target(&mut self) -> Result<()> {
+    /// Fails if a cut-over has stopped this connector for good. While `--apply-changes` runs, returns
+    /// the offset of the first record that the sink must not apply.
+    pub(crate) async fn refuse_live_target(&mut self) -> Result<Option<i64>> {
         let row = format!("target_table = '=cutover' AND connector = {}", literal(&self.connector));
         let stored = self.query(&format!("SELECT source_name FROM {TABLES} WHERE {row}")).await?;
         let marker: Value = serde_json::from_str(&stored.concat().concat()).unwrap_or_default();
         if !RELEASED.iter().any(|phase| marker["phase"] == *phase) {
-            return Ok(());
+            return Ok(marker["until"].as_i64().filter(|_| marker["phase"] == "applying"));
         }
         Err(stop(
             "CUTOVER_REFUSED",

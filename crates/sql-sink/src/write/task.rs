@@ -72,6 +72,8 @@ pub(crate) struct SqlSinkTask {
     progress: watch::Sender<Progress>,
     decoder: Decoder,
     duplicates: u64,
+    /// The offset of the first record that must not reach a target that has been cut over.
+    end_offset: Option<i64>,
 }
 
 impl SqlSinkTask {
@@ -85,6 +87,7 @@ impl SqlSinkTask {
             progress,
             decoder: Decoder::default(),
             duplicates: 0,
+            end_offset: None,
         }
     }
 
@@ -203,9 +206,7 @@ impl Run {
 impl SinkTask for SqlSinkTask {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
         self.context = Some(context);
-        let mut target = Target::connect(&self.settings).await?;
-        // `open` checks this too, but only a failed start is reported to whoever resumed the sink.
-        target.refuse_live_target().await?;
+        let target = Target::connect(&self.settings).await?;
         Arc::make_mut(&mut self.settings).name_format.keeps_schema = !target.has_url_schema;
         self.target = Some(target);
         Ok(())
@@ -221,7 +222,7 @@ impl SinkTask for SqlSinkTask {
             Some(target) => target,
             None => Target::connect(&self.settings).await?,
         };
-        target.refuse_live_target().await?;
+        self.end_offset = target.refuse_live_target().await?;
         let checkpoints = self.resume(&*context, &mut target, partitions).await?;
         let states =
             checkpoints.iter().map(|(at, it)| (at.clone(), PartitionState::new(it))).collect();
@@ -272,7 +273,13 @@ impl SinkTask for SqlSinkTask {
         state.map_or(Ok(()), |state| state.check_move(partition, from, to))
     }
 
-    async fn put(&mut self, records: &[SinkRecord]) -> Result<usize> {
+    async fn put(&mut self, mut records: &[SinkRecord]) -> Result<usize> {
+        if let Some(end) = self.end_offset {
+            records = &records[..records.partition_point(|record| record.original.offset < end)];
+            if records.is_empty() {
+                return Ok(0);
+            }
+        }
         let (Some(run), Some(context)) = (&mut self.run, self.context.clone()) else {
             return Ok(0);
         };

@@ -61,16 +61,14 @@ impl Cutover<'_> {
         pipeline: &Pipeline,
         markers: Vec<Marker>,
     ) -> Result<Marker, CliError> {
-        let (sink, is_stopped) = (&pipeline.sink.name, self.is_sink_stopped(pipeline).await?);
         let is_done = |marker: &Marker| {
-            is_stopped
-                && marker.sink == *sink
-                && matches!(marker.phase, Phase::Reopened | Phase::Done | Phase::Removing)
+            marker.sink == pipeline.sink.name && marker.was_done && marker.is_final()
         };
         let Some(mut marker) = markers.into_iter().find(is_done) else {
             let what = format!("pipeline {} has not been cut over", pipeline.source.name);
             return Err(refused(&what, format!("first run {}", self.command(pipeline))));
         };
+        self.stop_resumed_sink(pipeline, &mut marker).await?;
         self.refuse_other_readers(connectors, &marker).await?;
         self.refuse_later_changes(pipeline, &marker).await?;
         marker.phase = Phase::Removing;

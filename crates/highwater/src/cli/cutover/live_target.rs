@@ -7,16 +7,20 @@ use serde_json::Value;
 use super::marker::{Marker, Phase};
 use super::{Cutover, refused};
 use crate::cli::api::{Api, segment};
-use crate::cli::capture::url_flag;
+use crate::cli::capture::{RETRY, url_flag};
 use crate::cli::pipeline::Pipeline;
 use crate::cli::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
 use crate::cli::verify::{DIFFERENT, halted};
 use crate::error::CliError;
 use crate::output::{items, plain, shell_word};
 
-/// The `op` and a description of each record that can remove the rows of other writers.
-const SWEEPING: [(&str, &str); 3] =
-    [("ddl", "a schema change"), ("t", "a TRUNCATE"), ("snapshot_begin", "a snapshot")];
+/// The `op` and a description of each record that can remove or replace many rows of other writers.
+const SWEEPING: [(&str, &str); 4] = [
+    ("ddl", "a schema change"),
+    ("t", "a TRUNCATE"),
+    ("snapshot_begin", "a snapshot"),
+    ("r", "a snapshot"),
+];
 
 /// Returns true if the trail has a record with this `op` from the offset `from` on.
 async fn has_record(api: &Api, trail: &str, mut from: u64, op: &str) -> Result<bool, CliError> {
@@ -46,23 +50,32 @@ impl Cutover<'_> {
         &mut self,
         pipeline: &Pipeline,
         mut marker: Marker,
-        is_stopped: bool,
     ) -> Result<Marker, CliError> {
-        if !is_stopped || marker.phase == Phase::Applying {
-            self.close_target(pipeline, &mut marker).await?;
-        }
+        self.stop_resumed_sink(pipeline, &mut marker).await?;
         if self.arguments.apply_changes {
             let applied = self.apply_changes(pipeline, &mut marker).await;
             if marker.phase == Phase::Applying {
                 self.close_target(pipeline, &mut marker).await?;
             }
-            applied.map_err(|error| self.about_live_target(pipeline, error))?;
+            applied.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
         }
         if marker.phase == Phase::Reopened {
             let checked = self.check_again(pipeline, &mut marker).await;
-            checked.map_err(|error| self.about_live_target(pipeline, error))?;
+            checked.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
         }
         Ok(marker)
+    }
+
+    /// Stops a sink that somebody has resumed, or that an interrupted run has left running.
+    pub(super) async fn stop_resumed_sink(
+        &self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CliError> {
+        if marker.phase == Phase::Applying || !self.is_sink_stopped(pipeline).await? {
+            self.close_target(pipeline, marker).await?;
+        }
+        Ok(())
     }
 
     /// Stops the sink, and stores the phase in which it refuses to start.
@@ -76,7 +89,7 @@ impl Cutover<'_> {
                 .kept("the sink, which may still write to the live target")
                 .remedy(format!("highwater connector stop {sink}{at}"))
         })?;
-        stored.map_err(|error| self.about_live_target(pipeline, error))
+        stored.map_err(|error| self.about_live_target(pipeline, marker, error))
     }
 
     /// Lets the stopped sink apply everything that the source has committed. If the marker's phase
@@ -91,7 +104,7 @@ impl Cutover<'_> {
         let end = catch_up::barrier(api, &source.name).await?.offset;
         self.refuse_sweeping_changes(marker).await?;
         self.say("changes", "resuming the sink; after an interruption, run this command again")?;
-        marker.phase = Phase::Applying;
+        (marker.phase, marker.until) = (Phase::Applying, end);
         marker.store(&self.target).await?;
         self.resume_sink(pipeline).await?;
         while self.is_sink_stopped(pipeline).await? {
@@ -128,7 +141,11 @@ impl Cutover<'_> {
         pipeline: &Pipeline,
         marker: &mut Marker,
     ) -> Result<(), CliError> {
-        self.refuse_later_records(pipeline, marker).await?;
+        if self.arguments.apply_changes {
+            self.refuse_later_records(pipeline, marker).await?;
+        } else {
+            self.refuse_later_changes(pipeline, marker).await?;
+        }
         let checked = self.run_steps(pipeline, marker).await;
         // `--finish` must know of the large objects that were copied, even if a later step failed.
         let stored = marker.store(&self.target).await;
@@ -136,11 +153,13 @@ impl Cutover<'_> {
     }
 
     /// Adapts an error to a live target, in which a snapshot would delete the applications' rows.
-    fn about_live_target(&self, pipeline: &Pipeline, error: CliError) -> CliError {
-        let error =
-            error.kept("the target, which an earlier cut-over has released; the sink is stopped");
+    fn about_live_target(&self, pipeline: &Pipeline, marker: &Marker, error: CliError) -> CliError {
+        let error = error.kept("the target, which applications may be using; the sink is stopped");
         if error.code != DIFFERENT && !error.remedy.contains("highwater snapshot") {
             return error;
+        }
+        if !marker.was_done {
+            return error.remedy(format!("correct the differences in the target, then {RETRY}"));
         }
         error.remedy(format!(
             "rows that applications wrote to the target differ from the source. Correct any other \

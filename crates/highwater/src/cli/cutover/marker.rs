@@ -53,6 +53,12 @@ pub(super) struct Marker {
     pub(super) offset: u64,
     /// A hash of the source's large objects, if they were copied.
     pub(super) large_objects: Option<String>,
+    /// Whether the cut-over has ever been complete. The target's definitions are then left alone.
+    #[serde(default)]
+    pub(super) was_done: bool,
+    /// The offset of the trail at which the sink halts in [`Phase::Applying`].
+    #[serde(default)]
+    pub(super) until: u64,
 }
 
 impl Marker {

@@ -102,9 +102,7 @@ impl Cutover<'_> {
                 let what = format!("the removal of pipeline {} has begun", pipeline.source.name);
                 return Err(refused(&what, format!("run {} --finish", self.command(pipeline))));
             }
-            Some(marker) if marker.is_final() => {
-                Box::pin(self.repeat(pipeline, marker, is_stopped)).await?
-            }
+            Some(marker) if marker.is_final() => Box::pin(self.repeat(pipeline, marker)).await?,
             _ if self.arguments.apply_changes => {
                 let what = format!("pipeline {} has not been cut over", pipeline.source.name);
                 return Err(refused(&what, "omit --apply-changes"));
@@ -207,6 +205,8 @@ impl Cutover<'_> {
             trail: pipeline.trail(),
             offset,
             large_objects: None,
+            was_done: false,
+            until: 0,
         };
         if let Err(error) = self.run_steps(pipeline, &mut marker).await {
             // A change of the source explains most failures of a step, so it is reported instead.
@@ -239,7 +239,7 @@ impl Cutover<'_> {
         } else {
             self.refuse_later_changes(pipeline, &marker).await?;
         }
-        if marker.phase < Phase::Done {
+        if !marker.was_done {
             let kept = |error: CliError| {
                 error.kept("the sink, which is stopped; the cut-over is not complete")
             };
@@ -252,7 +252,9 @@ impl Cutover<'_> {
                     rejected.join(", ")
                 ));
             }
-            marker.phase = Phase::Done;
+        }
+        if marker.phase < Phase::Done {
+            (marker.phase, marker.was_done) = (Phase::Done, true);
             marker.store(&self.target).await?;
         }
         self.say("sink", &format!("connector {sink} is stopped"))

@@ -10,7 +10,7 @@ use crate::cli::pipeline::Pipeline;
 use crate::error::CliError;
 
 /// The kinds of object without which the applications' writes would have other effects.
-const ESSENTIAL: [&str; 4] = ["trigger ", "foreign key ", "rule ", "row security "];
+const ESSENTIAL: [&str; 5] = ["trigger ", "foreign key ", "rule ", "policy ", "row security "];
 
 /// Returns true if `object`, a kind followed by a name, must exist before applications use the target.
 pub(super) fn is_essential(object: &str) -> bool {
@@ -62,10 +62,16 @@ impl Cutover<'_> {
             return Ok(());
         }
         let mut source = self.connect_source().await?;
-        let grants = source.rows("SHOW GRANTS").await?.concat().concat();
-        if !grants.contains("TRIGGER") && !grants.contains("ALL PRIVILEGES") {
-            let (database, user) =
-                (source.engine.quoted(&source.name), grantee(&mut source).await?);
+        let database = source.engine.quoted(&source.name);
+        let shows_triggers = |grant: &String| {
+            // A backslash escapes a wildcard in the name of a database.
+            let grant = grant.replace('\\', "");
+            let (privileges, object) = grant.split_once(" ON ").unwrap_or_default();
+            (privileges.contains("TRIGGER") || privileges.contains("ALL PRIVILEGES"))
+                && (object.starts_with("*.*") || object.starts_with(&database))
+        };
+        if !source.rows("SHOW GRANTS").await?.iter().flatten().any(shows_triggers) {
+            let user = grantee(&mut source).await?;
             self.warn(&format!(
                 "the target lacks any triggers that the source has, because user {user} does not have \
                  the TRIGGER privilege on {database} there"

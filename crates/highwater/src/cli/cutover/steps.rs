@@ -45,7 +45,7 @@ impl Cutover<'_> {
     ) -> Result<(), CliError> {
         let (offset, is_live) = (marker.offset, marker.is_final());
         self.refuse_changes(pipeline, offset).await?;
-        // A live target gets the source's definitions only if its rows prove to be unchanged.
+        // The source's definitions could replace those of a live target.
         let mut rejected = if is_live {
             Vec::new()
         } else {

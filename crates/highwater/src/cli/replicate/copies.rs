@@ -18,6 +18,7 @@ use crate::cli::api::Api;
 use crate::cli::capture::RETRY;
 use crate::cli::connector::outcome::Watch;
 use crate::cli::connector::status::warnings;
+use crate::cli::cutover::marker::refuse_resumption;
 use crate::cli::endpoint::{Endpoint, selected};
 use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain, shell_word};
@@ -147,6 +148,7 @@ impl<'a> Copies<'a> {
     ) -> Result<TargetState, CliError> {
         let sink = names.sink;
         let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
+        refuse_resumption(&mut target, sink).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
@@ -406,6 +408,8 @@ async fn written_tables(
             [full, _, copy] if is_own(full) && !is_set_aside(copy) => Some((full, find(copy))),
             _ => None,
         });
+        // A copy that exists only under a placeholder name counts as missing.
+        let is_written = rows.iter().any(|row| row.first().is_some_and(|full| is_own(full)));
         let mut presence = Presence::Present;
         if let Some((full, Some(copy))) = written {
             if is_replaced(target, copy, marker_of(&states, full, copy)).await? {
@@ -413,12 +417,12 @@ async fn written_tables(
             } else if has_rows(target, copy, false).await == Some(false) {
                 presence = Presence::Empty;
             }
-        } else if written.is_some() {
+        } else if is_written {
             presence = Presence::Missing;
         }
         let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
         let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
-        expected.push(Expected { table, presence, is_written: written.is_some(), defect });
+        expected.push(Expected { table, presence, is_written, defect });
     }
     Ok(expected)
 }

@@ -247,7 +247,8 @@ impl Pipeline<'_> {
             }
         }
         if self.arguments.until_caught_up && !is_checked && schema::is_copied(&sink) {
-            self.target.connect(STATEMENT_TIMEOUT).await?;
+            refuse_resumption(&mut self.target.connect(STATEMENT_TIMEOUT).await?, &self.sink)
+                .await?;
         }
         // Without a login of its own, this command leaves the schema to the sink.
         let schema =
