@@ -230,7 +230,7 @@ impl Applier {
         let changed = self.target.run(&plan.statements).await;
         plan.statements.remove(0);
         plan.statements.truncate(count);
-        let changed: Vec<_> = changed?.into_iter().skip(1).collect();
+        let changed: Vec<_> = changed?.into_iter().skip(1).take(count).collect();
         let is_missed = |(statement, rows): (&Statement<'_>, &u64)| match statement.count {
             Count::Found(wanted) => *rows != wanted,
             _ => false,
