@@ -19,7 +19,7 @@ const TUNING: &str = "timeout time pool cache keepalive tcp prep batch fetch buf
     pgbouncer supa enlist reset lifetime reaping param column null sqlmode variables \
     length async atomic state procedure truncat instant placeholder quot advisor migration fallback \
     savepoint interceptor deadlock thread telemetry counter preload composite float fractional \
-    blob locator scroll emulate resource jmx replica";
+    blob locator scroll emulate resource jmx replica character";
 
 /// The URL parameters that are always ignored, although the `SENSITIVE` and `TUNING` substring
 /// checks would reject them.
