@@ -155,6 +155,7 @@ class Forms(UrlTest):
             ("DATABASE_URL=postgres://u:s3cret@h/d # production", "dbname", "d"),
             ("u:s3cret@tcp(h:3307)/d?parseTime=true", "port", "3307"),
             ("mysql -h h -P 3307 -u u -ps3cret d", "port", "3307"),
+            ("mysql -h h -u u --default-character-set=utf8mb4 d", "user", "u"),
             ("mysql --no-defaults -A -h h -u u --enable-cleartext-plugin d", "include.list", "d"),
             ("PGPASSWORD='s3cret x' PGPORT=5433 psql -h h -U u d", "port", "5433"),
             ("jdbc:postgresql://h/d?user=u&ssl=true&sslmode=prefer", "sslmode", "require"),
