@@ -1,4 +1,4 @@
-//! Grants, masks and revoked credentials.
+//! Tests of read permissions (grants), column masks and revoked credentials.
 
 use std::sync::Arc;
 
@@ -69,7 +69,8 @@ fn store(folder: &tempfile::TempDir, user: &User) -> UsersFile {
     changed.map(|()| file).unwrap()
 }
 
-/// Writes one transaction: an order, a DDL change to `orders`, and a salary.
+/// Writes one transaction with three records: an `orders` row, a DDL change to `orders`, and a row
+/// with a salary.
 fn write(log: &MemoryLog) {
     describe(log, &TableDescription { table: "public.salaries".to_owned(), ..orders(1) });
     log.append(TRAIL, record(&hw(1, 0), &insert(1)));

@@ -42,7 +42,7 @@ pub(crate) fn config() -> StreamsConfig {
     config
 }
 
-/// A log with an empty trail and a described table.
+/// Returns an in-memory log with an empty change topic and one table description.
 pub(crate) fn log() -> Arc<MemoryLog> {
     let log = MemoryLog::new();
     log.make(TRAIL, 1);
@@ -56,7 +56,8 @@ impl Server {
         Self::serve(streams.router(), streams).await
     }
 
-    /// Serves the same service on another address, where every request carries `pass`.
+    /// Starts a second listener for the same service. Every request to that listener is
+    /// authenticated as the user session `pass`.
     pub(crate) async fn entered_with(&self, pass: UserSession) -> Self {
         Self::serve(self.streams.router().layer(axum::Extension(pass)), self.streams.clone()).await
     }
@@ -70,7 +71,8 @@ impl Server {
         Self { streams, address, serving }
     }
 
-    /// Starts a server with a stream `orders` over the trail. `body` supplies its other settings.
+    /// Starts a server with a stream `orders` that reads the test topic. `body` supplies the
+    /// stream's other settings.
     pub(crate) async fn with_stream(log: &Arc<MemoryLog>, mut body: Value) -> Self {
         let server = Self::start(log, config()).await;
         body["source"] = json!({"trail": TRAIL});
@@ -151,7 +153,8 @@ impl Server {
         tokio::time::timeout(TIMEOUT, asking).await.unwrap()
     }
 
-    /// Connects to `orders` with this query and returns all records up to `CAUGHT_UP`.
+    /// Connects to the stream `orders` with these query parameters. Returns the records that arrive
+    /// before the `CAUGHT_UP` record.
     pub(crate) async fn backlog(&self, query: &str) -> Vec<Value> {
         self.connect(&format!("orders?heartbeat=3600&{query}")).await.backlog().await
     }
@@ -203,7 +206,7 @@ impl Client {
         Ok(self.waiting.pop().unwrap())
     }
 
-    /// Returns the next record that has a position.
+    /// Returns the next record that has a resume token (`pos`).
     pub(crate) async fn data(&mut self) -> Value {
         loop {
             let record = self.next().await.unwrap();

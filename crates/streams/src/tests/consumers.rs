@@ -1,4 +1,4 @@
-//! Fencing between connections with the same consumer name.
+//! Tests that a new connection closes an older connection with the same consumer name.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Gap records (rule R5), and the records without a lane that a repeated snapshot writes.
+//! Tests of `GAP` records, which report a change that the source skipped, and of the records that a
+//! repeated snapshot writes.
+//!
+//! See rule R5 in `docs/reference/invariants.md`.
 
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::Hw;
@@ -35,8 +38,8 @@ async fn a_gap_names_its_row_and_is_sent_once() {
     assert_eq!(server.backlog(&format!("begin={}", pos(&all[1]))).await, all[2..]);
 }
 
-/// Checks that a transaction with a gap ends either in a COMMIT or in the GAP record, because
-/// released clients fail on a COMMIT directly after a GAP.
+/// Checks that a transaction ends with a `COMMIT` record unless its last record is a `GAP`. Clients
+/// of earlier releases fail on a `COMMIT` directly after a `GAP`.
 #[tokio::test]
 async fn a_transaction_with_a_gap_ends_in_a_commit_or_in_the_gap() {
     for (at, expected) in [

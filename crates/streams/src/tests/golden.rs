@@ -1,4 +1,4 @@
-//! The exact JSON of each kind of record.
+//! Tests that compare each kind of record with its exact expected JSON.
 
 use highwater_cdc::decode::DedupState;
 use highwater_connector::{ColumnStates, Hw};

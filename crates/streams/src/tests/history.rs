@@ -1,6 +1,8 @@
-//! Property tests of the central guarantee. For any source history, source crashes with redelivery,
-//! and client reconnects, the client sees each generation's records once and in order. A record's
-//! `pos` is the same on every path.
+//! Property tests that a client receives each record exactly once and in order, despite source
+//! crashes, redelivered records and client reconnects.
+//!
+//! The guarantee applies within each generation, which is one unbroken history of the source. The
+//! tests also check that a record's resume token does not depend on where the client started.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -22,13 +24,16 @@ use crate::resource::qos::QualityOfService;
 use crate::session::start::StartResolver;
 use crate::source::log::Log;
 
-/// A simulated source that writes a trail, and sometimes crashes and redelivers.
+/// A simulated source connector that writes change records to a topic. It sometimes crashes and
+/// then writes some records again.
 struct Source {
     log: Arc<MemoryLog>,
     generation: u64,
-    /// Next event of each lane in this run.
+    /// The number of the next event to write in each lane. A lane is an independently ordered
+    /// sequence of changes.
     next: Vec<u64>,
-    /// First event of each lane in this generation.
+    /// For each ordered sequence of changes (lane), the lowest event number that a simulated crash
+    /// can go back to. It is reset when the source starts a new history.
     first: Vec<u64>,
     snapshot_rows: u64,
 }
@@ -40,8 +45,11 @@ impl Source {
         Self { log, generation: 1, next: vec![0; lanes], first: vec![0; lanes], snapshot_rows: 0 }
     }
 
-    /// Performs one step, selected by a byte. An append advances only one lane, so the lanes can
-    /// interleave differently after a crash.
+    /// Performs the action that the random byte `choice` selects: a crash, a new history, a
+    /// snapshot row or a change event.
+    ///
+    /// Each event is appended to one ordered sequence of changes (lane). Lanes can therefore
+    /// interleave differently when their events are repeated after a crash.
     fn step(&mut self, choice: u8) {
         let (kind, how) = (choice % 8, u64::from(choice / 8));
         match kind {
@@ -159,7 +167,8 @@ impl Client {
     }
 }
 
-/// Checks that every way of reading a trail gives the same result.
+/// Checks that a client receives the same records and resume tokens whether it reads in one
+/// connection or reconnects. `visits` determines how many records each connection reads.
 async fn check(source: Source, visits: &[u8]) {
     let trail = source.log.records(TRAIL);
     let mut whole = Client::new(&source.log, QualityOfService::ExactlyOnce);
@@ -192,8 +201,8 @@ async fn check(source: Source, visits: &[u8]) {
     }
 }
 
-/// Checks that a client that starts with `begin=now` sees later records exactly as a client that
-/// read everything does.
+/// Checks that a client that starts with `begin=now` receives the same later records and resume
+/// tokens as a client that started at the beginning.
 async fn check_now(choices: &[u8], lanes: usize) {
     let mut source = Source::new(lanes);
     let (before, after) = choices.split_at(choices.len() / 2);

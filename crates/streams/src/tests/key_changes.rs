@@ -1,5 +1,9 @@
-//! Streams over per-table topics (rule R3). A key change becomes one update if its parts are in the
-//! same partition. Nothing is lost or duplicated, wherever the source or client is interrupted.
+//! Tests of primary key changes on per-table topics, where a key change is a delete, a tombstone
+//! and a create.
+//!
+//! The three records become one update if they are in the same partition (rule R3 in
+//! `docs/reference/invariants.md`). Nothing may be lost or duplicated, wherever the source or the
+//! client is interrupted.
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
@@ -24,11 +28,11 @@ const PARTITIONS: i32 = 3;
 enum Event {
     Insert,
     Delete,
-    /// A key change where both keys map to this partition.
+    /// A primary key change whose old and new keys both map to the partition being read.
     Change,
-    /// A key change where the new key maps to another partition.
+    /// A primary key change that moves the row from the partition being read to another partition.
     Away,
-    /// A key change where the old key maps to another partition.
+    /// A primary key change that moves the row from another partition to the partition being read.
     Here,
     SnapshotRow,
 }
@@ -63,7 +67,7 @@ fn part(event: usize, part: u32, op: Option<&str>, header: Option<(&str, Bytes)>
 }
 
 impl Event {
-    /// Returns the event's records in this partition.
+    /// Returns the records that this event writes to the partition being read.
     fn records(self, event: usize) -> Vec<ReadRecord> {
         let new_key = |here| Some(("__debezium.newkey", key(event, here)));
         let old_key = |here| Some(("__debezium.oldkey", key(event, here)));
@@ -86,7 +90,8 @@ impl Event {
         }
     }
 
-    /// Returns the operation that a client sees, and the index of the record that produces it.
+    /// Returns the operation that a client receives for this event, and the index of the event's
+    /// record that produces the operation.
     const fn shown(self) -> (&'static str, usize) {
         match self {
             Self::Insert | Self::Here | Self::SnapshotRow => ("INSERT", 0),
@@ -96,8 +101,10 @@ impl Event {
     }
 }
 
-/// Simulates a source that is stopped at any record and redelivers from an earlier event. Each step
-/// gives the number of records before the stop and the number of events to go back.
+/// Returns the records of a simulated source that crashes and then repeats earlier events.
+///
+/// Each entry of `steps` gives the number of records written before a crash, and the number of
+/// events that the source then goes back.
 fn partition(events: &[Event], steps: &[(u8, u8)]) -> Vec<(usize, usize, ReadRecord)> {
     let mut written = Vec::new();
     let mut next = 0;

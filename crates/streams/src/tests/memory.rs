@@ -31,7 +31,8 @@ pub(crate) struct MemoryLog {
     pub(crate) settings: Mutex<BTreeMap<String, String>>,
     pub(crate) fetches: AtomicUsize,
     pub(crate) largest_fetch: AtomicUsize,
-    /// Retention deletes the trail's first record just before each of this many fetches.
+    /// The number of upcoming fetches before each of which the topic's first record is deleted.
+    /// This simulates a race with retention.
     pub(crate) racing_purges: AtomicUsize,
 }
 
@@ -40,7 +41,7 @@ struct Topic {
     partitions: i32,
     records: BTreeMap<i64, ReadRecord>,
     end: i64,
-    /// First offset of each epoch.
+    /// The first offset of each leader epoch, by epoch number.
     epochs: BTreeMap<i32, i64>,
     edges: watch::Sender<Watermarks>,
     log_start: i64,
@@ -114,8 +115,8 @@ impl MemoryLog {
         topic.publish();
     }
 
-    /// Simulates a lagging replica, with a lower end offset and the same epoch. Returns the removed
-    /// records.
+    /// Simulates a lagging replica by removing the records from offset `end` on, without starting a
+    /// new leader epoch. Returns the removed records.
     pub(crate) fn lag(&self, topic: &str, end: i64) -> Vec<ReadRecord> {
         let mut topics = self.topics.lock();
         let topic = topics.get_mut(topic).unwrap();
@@ -125,7 +126,8 @@ impl MemoryLog {
         late
     }
 
-    /// Makes watchers see `end` as the end of the log until the next append.
+    /// Simulates stale watermarks: receivers from `Log::watch` see `end` as the end of the log
+    /// until the next append.
     pub(crate) fn delay_watch(&self, topic: &str, end: i64) {
         let edges = Watermarks { log_start: 0, high_watermark: end, last_stable: end };
         self.topics.lock()[topic].edges.send_replace(edges);
@@ -144,7 +146,7 @@ impl MemoryLog {
         self.away.store(away, Ordering::SeqCst);
     }
 
-    /// Returns the context of a stream `orders` over the trail.
+    /// Returns the `StreamContext` of a stream `orders` that reads the test topic.
     pub(crate) fn context(&self, encoding: Encoding) -> StreamContext {
         let (name, id) = (TRAIL.to_owned(), self.topic_id(TRAIL));
         let topic = TopicDescription { name, id, partitions: 1, internal: false };

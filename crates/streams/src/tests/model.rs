@@ -1,6 +1,8 @@
-//! Model-based tests of sessions. A client is disconnected, connected or being closed. Whatever
-//! happens to it, to other clients or to the log, it receives either its next row with that row's
-//! table description, or the close code that the model predicts.
+//! Model-based tests of stream connections. Random steps append and delete records, connect and
+//! disconnect clients, and restart the server.
+//!
+//! After any steps, a client must receive either its next row or the close code that the model
+//! predicts. Each row must be preceded by the matching table description.
 
 use std::sync::Arc;
 
@@ -23,7 +25,8 @@ enum Step {
     Purge,
     Reconfigure,
     Restart,
-    /// Connects a client. If it is already connected, its older connection is fenced.
+    /// Connects the client with this index. If the client is already connected, the server closes
+    /// its older connection.
     Connect(usize),
     Read(usize, u8),
     Speak(usize),
@@ -49,7 +52,8 @@ fn version(id: usize) -> u32 {
 #[derive(Default)]
 struct Reader {
     connection: Option<Client>,
-    /// The id of the last row received. `pos` is that row's position.
+    /// The ID of the last row that the client received. The field `pos` has that row's resume
+    /// token.
     id: usize,
     pos: String,
     described: Value,
@@ -93,7 +97,8 @@ struct World {
     log: Arc<MemoryLog>,
     server: Server,
     readers: [Reader; CLIENTS],
-    /// The offset of each row's first occurrence, by row id.
+    /// The offset at which each row was first appended, indexed by row ID. Duplicates of a row have
+    /// later offsets.
     offsets: Vec<i64>,
     log_start: i64,
     changes: u64,

@@ -1,4 +1,5 @@
-//! Duplicate suppression for an unordered source that redelivers an overlap.
+//! Tests of duplicate suppression for a source whose changes have no fixed order, and that sends
+//! its most recent records again after a restart.
 
 use highwater_connector::{Generation, Hw};
 use serde_json::{Value, json};
@@ -10,7 +11,8 @@ use super::trails::{TRAIL, hw, insert, record};
 use crate::source::log::TopicPartition;
 use crate::source::overlap::read_back;
 
-/// Returns the header of the row committed at `time`.
+/// Returns the `hw` header of a row that was committed at `time`. `repeats_from` is the earliest
+/// commit time that the source may send again.
 fn unordered(time: i64, repeats_from: i64) -> Hw {
     let (commit_time_us, repeats_from_us) = (Some(time), Some(repeats_from));
     Hw { lane: None, commit_time_us, repeats_from_us, count: Some(1), ..hw(time as u64, 0) }

@@ -1,4 +1,4 @@
-//! Records larger than `maxRecordSize`.
+//! Tests of records that exceed a stream's `maxRecordSize` setting.
 
 use highwater_connector::Hw;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ fn long() -> String {
     "\"\\ä€\n".repeat(50_000)
 }
 
-/// Starts a server over three rows. The middle one has a long value in `column`.
+/// Starts a server whose topic has three rows. The second row has a long value in `column`.
 async fn server(column: &str, encoding: Value) -> Server {
     let log = rows(1);
     describe(&log, &orders(2));

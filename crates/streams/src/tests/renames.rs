@@ -1,4 +1,5 @@
-//! Masks and rules across renames, swaps and partitions, and the structured form of DDL.
+//! Tests that column masks and filter rules still apply to renamed, swapped and partitioned tables.
+//! Also tests the `schema_change` member of DDL records.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::memory::MemoryLog;
 use super::sessions::pos;
 use super::trails::{TRAIL, describe, envelope, hw, orders, record};
 
-/// Writes a trail as a source does: descriptions, DDL records and rows.
+/// A simulated source connector that writes table descriptions, DDL records and rows.
 struct Source {
     log: Arc<MemoryLog>,
     history: SchemaHistory,
@@ -26,9 +27,11 @@ impl Source {
         Self { log, history: SchemaHistory::default(), transaction: 0 }
     }
 
-    /// Inserts a row into a table written as `NAME#ID`, followed by `<PARENT#ID` for a partition.
-    /// Each column is `ID:NAME=VALUE`. Ids may be empty, as in release 0.2.0. The source excludes a
-    /// column that has no value.
+    /// Writes an insert record.
+    ///
+    /// `table` has the form `NAME#ID`, followed by `<PARENT#ID` for a partition. Each entry of
+    /// `columns` has the form `ID:NAME=VALUE`. IDs may be empty, as in release 0.2.0. A column
+    /// without a value stands for one that the source connector excludes.
     fn insert(&mut self, table: &str, columns: &str) {
         let optional = |id: &str| Some(id.to_owned()).filter(|id| !id.is_empty());
         let mut tables = table.split('<').map(|table| table.split_once('#').unwrap());

@@ -1,4 +1,4 @@
-//! The REST API for stream resources.
+//! Tests of the REST API for stream resources.
 
 use serde_json::{Value, json};
 

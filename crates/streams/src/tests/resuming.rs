@@ -1,4 +1,5 @@
-//! Resuming: rejected positions, skipped gaps, and events that close an open connection.
+//! Tests of resuming from a saved position: rejected resume tokens, skipping deleted records, and
+//! events that close an open connection.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,7 +42,8 @@ async fn purged_position_is_rejected_with_the_retained_range() {
     assert_eq!(client.ids(1).await, [3]);
 }
 
-/// Returns the records up to and including the next one with a position.
+/// Returns the received records up to and including the next record that has a resume token
+/// (`pos`).
 async fn until_data(client: &mut Client) -> Vec<Value> {
     let mut records = Vec::new();
     loop {

@@ -1,4 +1,5 @@
-//! Write rates, and lag relative to retention.
+//! Tests of the reported write rate of a topic, and of client lag as a fraction of the topic's
+//! retention limit.
 
 use highwater_kafka::ReadRecord;
 use jiff::Timestamp;

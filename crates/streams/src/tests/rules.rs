@@ -1,4 +1,4 @@
-//! Record filtering by rules.
+//! Tests that a stream's include and exclude rules select the right records.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! End-to-end connections: record order, limits and close reasons.
+//! End-to-end tests of WebSocket connections: record order, limits and close reasons.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::client::{Server, config, log};
 use super::trails::{TRAIL, describe, envelope, hw, insert, orders, record, row};
 use highwater_connector::{Hw, TableDescription};
 
-/// A trail of rows with the ids 1 to `count`.
+/// Returns an in-memory log that contains rows with the IDs 1 to `count`.
 pub(crate) fn rows(count: u64) -> std::sync::Arc<super::memory::MemoryLog> {
     let log = log();
     for id in 1..=count {
@@ -254,7 +254,7 @@ async fn status_reports_connections_and_their_progress() {
     assert_eq!(server.get("/highwater/v1/streams/none").await.0, 404);
 }
 
-/// A row whose value has about this many bytes.
+/// Returns a row record with a value of about `bytes` bytes.
 pub(crate) fn large(id: u64, bytes: usize) -> highwater_kafka::ReadRecord {
     let text = "x".repeat(bytes);
     let rest = format!(r#""op":"c","before":null,"after":{{"id":{id},"total":"{text}"}}"#);

@@ -1,4 +1,4 @@
-//! Alternative record layouts and encoding options.
+//! Tests of the encoding options that change the JSON layout of records.
 
 use highwater_connector::Hw;
 use serde_json::{Value, json};
@@ -11,7 +11,8 @@ use crate::resource::Resource;
 const UPDATE: &str =
     r#""op":"u","before":{"id":1,"total":"1.00"},"after":{"id":1,"total":"12.50"}"#;
 
-/// Returns a record under an encoding, without the default metadata fields.
+/// Returns a record's JSON as formatted with the settings `encoding`, without the default metadata
+/// fields.
 async fn shown(encoding: Value, rest: &str) -> Value {
     let log = log();
     describe(&log, &orders(2));
@@ -80,8 +81,8 @@ async fn every_record_including_the_error_is_a_cloud_event() {
     assert_eq!(error["data"]["op_type"], "ERROR");
 }
 
-/// Checks that the settings hash of a default stream is unchanged since the first release. If it
-/// changed, every stored position would be rejected.
+/// Checks that the hash of a stream's default settings is unchanged since the first release. Resume
+/// tokens contain this hash, so a change would invalidate all saved tokens.
 #[test]
 fn the_contract_of_a_plain_stream_is_that_of_the_first_release() {
     let plain = Resource::parse(&json!({"source": {"trail": TRAIL}})).unwrap();

@@ -1,4 +1,5 @@
-//! Starting at a timestamp, with its edge cases (rule L6).
+//! Tests of connections that start at a commit timestamp (rule L6 in
+//! `docs/reference/invariants.md`).
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use super::client::{Server, log};
 use super::memory::MemoryLog;
 use super::trails::{TRAIL, hw, insert, record};
 
-/// Creates a trail of rows 1, 2, … with these commit and append times, in seconds since 1970.
+/// Creates an in-memory log with one row for each entry of `times`, numbered from 1. Each entry is
+/// the row's commit time and append time, in Unix seconds.
 fn trail(times: &[(i64, i64)]) -> Arc<MemoryLog> {
     let log = log();
     for (id, (committed, appended)) in (1..).zip(times) {

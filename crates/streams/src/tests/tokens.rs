@@ -1,4 +1,4 @@
-//! Position tokens: each kind of misuse gets its own error.
+//! Tests that each kind of invalid resume token is rejected with its own error.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,4 +1,4 @@
-//! Builders for test trail records.
+//! Builds change records and table descriptions for tests.
 
 use bytes::Bytes;
 use highwater_connector::{
@@ -11,7 +11,7 @@ use super::memory::MemoryLog;
 pub(crate) const TRAIL: &str = "shop";
 pub(crate) const COMMIT: i64 = 1_793_000_000_123_456;
 
-/// Returns the `hw` header of a row in lane `pg`.
+/// Returns the Highwater ordering header (`hw`) for the row at `index` of a PostgreSQL transaction.
 pub(crate) fn hw(transaction: u64, index: u64) -> Hw {
     Hw {
         generation: Generation::from_bits(7),
@@ -48,7 +48,8 @@ pub(crate) fn with_states(mut record: ReadRecord, states: &ColumnStates) -> Read
     record
 }
 
-/// Builds an envelope for table `public.orders`. `rest` supplies its members other than `source`.
+/// Builds the JSON value of a change record for the table `public.orders`. `rest` is the JSON text
+/// of all members other than `source`.
 pub(crate) fn envelope(rest: &str) -> String {
     format!(
         r#"{{{rest},"source":{{"version":"0.1.0","connector":"postgresql","name":"shop","ts_ms":1,"ts_us":1000,"ts_ns":1000000,"snapshot":"false","db":"shop","sequence":null,"schema":"public","table":"orders","txId":7,"lsn":1,"xmin":null}},"transaction":null,"ts_ms":2}}"#
@@ -59,7 +60,7 @@ pub(crate) fn insert(id: u64) -> String {
     envelope(&format!(r#""op":"c","before":null,"after":{{"id":{id},"total":"12.50"}}"#))
 }
 
-/// An insert of a one-row transaction.
+/// Returns the record of a transaction that inserts one row.
 pub(crate) fn row(transaction: u64) -> ReadRecord {
     record(&Hw { count: Some(1), ..hw(transaction, 0) }, &insert(transaction))
 }
@@ -92,7 +93,7 @@ pub(crate) fn orders(version: u32) -> TableDescription {
     }
 }
 
-/// Stores a table description in the trail's schema topic.
+/// Writes a table description to the schema topic of the test log.
 pub(crate) fn describe(log: &MemoryLog, table: &TableDescription) {
     let record = ReadRecord {
         offset: 0,

@@ -1,4 +1,5 @@
-//! Transaction indicators under rules, and `transactions=whole`.
+//! Tests that transaction boundaries are marked correctly when filter rules exclude records, and
+//! tests of the query option `transactions=whole`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use super::memory::MemoryLog;
 use super::sessions::pos;
 use super::trails::{TRAIL, hw, insert, record, row};
 
-/// Builds a transaction whose rows pass the rules as `shown` specifies. As with PostgreSQL, only
-/// its last record has the count.
+/// Builds the records of a transaction. Row `i` passes the stream's filter rules if `shown[i]` is
+/// true. As with PostgreSQL, only the last record carries the transaction's record count.
 fn transaction(lane: usize, number: u64, shown: &[bool]) -> Vec<ReadRecord> {
     let row = |(index, is_shown): (u64, &bool)| {
         let count = Some(index + 1).filter(|count| *count == shown.len() as u64);
@@ -62,7 +63,8 @@ fn shorts(records: &[Value]) -> Vec<String> {
     records.iter().map(short).collect()
 }
 
-/// Returns the expected short forms for a transaction.
+/// Returns the abbreviated records that a client should receive for a transaction. `shown[i]` is
+/// true if row `i` passes the filter rules.
 fn expected(shown: &[bool]) -> Vec<String> {
     let indexes: Vec<usize> = (0..shown.len()).filter(|index| shown[*index]).collect();
     let indicators = match indexes.len() {
@@ -74,8 +76,8 @@ fn expected(shown: &[bool]) -> Vec<String> {
     rows.chain([format!("{} of {}", indexes.len(), shown.len())]).collect()
 }
 
-/// Checks delivery when two lanes interleave at any record and occasionally rewind, as after a
-/// crash.
+/// Checks that a client receives correct transactions from two interleaved sequences of changes.
+/// Each sequence sometimes repeats earlier records, as after a source crash.
 async fn holds(transactions: &[Vec<bool>], turns: &[(usize, usize)]) {
     let (log, mut lanes, mut next) = (log(), [Vec::new(), Vec::new()], [0_usize; 2]);
     for (number, shown) in transactions.iter().enumerate() {

@@ -1,13 +1,13 @@
-//! Fan-out: connections that share fetched records.
+//! Tests that connections at the same position share fetched records.
 
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use serde_json::json;
 
-use super::client::Server;
-use super::sessions::{large, rows};
-use super::trails::{TRAIL, row};
+use crate::tests::client::Server;
+use crate::tests::sessions::{large, rows};
+use crate::tests::trails::{TRAIL, row};
 
 #[tokio::test]
 async fn tail_record_is_fetched_once_for_all_connections() {

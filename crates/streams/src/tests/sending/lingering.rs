@@ -1,4 +1,7 @@
-//! The timing of messages (rule S4), checked to the millisecond with a paused clock.
+//! Tests of how long records wait before their WebSocket message is sent. A paused clock makes the
+//! times exact to the millisecond.
+//!
+//! See rule S4 in `docs/reference/invariants.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +13,6 @@ use tokio::time::Instant;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-use super::client::config;
-use super::memory::MemoryLog;
-use super::trails::{TRAIL, envelope, hw, record, row};
 use crate::Streams;
 use crate::position::query::ConnectionRequest;
 use crate::registry::Stream;
@@ -22,8 +22,11 @@ use crate::session::Session;
 use crate::session::frame_writer::FrameWriter;
 use crate::session::send_loop::SendLoop;
 use crate::session::upgrade;
+use crate::tests::client::config;
+use crate::tests::memory::MemoryLog;
+use crate::tests::trails::{TRAIL, envelope, hw, record, row};
 
-/// Creates a trail whose fetches each take `fetch_time`.
+/// Creates an in-memory log with these records. Each fetch from it takes `fetch_time`.
 fn trail(records: impl IntoIterator<Item = ReadRecord>, fetch_time: Duration) -> Arc<MemoryLog> {
     let log = MemoryLog::new();
     log.make(TRAIL, 1);
@@ -55,7 +58,8 @@ async fn session(log: Arc<MemoryLog>) -> Session {
     upgrade::open(&service, &Stream::new("orders", resource()), request, None).await.unwrap()
 }
 
-/// Returns the time in milliseconds and the record count of each message sent within one second.
+/// Runs a connection for one second. Returns, for each message that it sent, the time in
+/// milliseconds and the number of records.
 async fn sent(log: &Arc<MemoryLog>) -> Vec<(u128, usize)> {
     let session = session(log.clone()).await;
     let ((server, client), began) = (tokio::io::duplex(1 << 20), Instant::now());

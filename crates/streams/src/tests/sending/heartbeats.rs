@@ -1,14 +1,15 @@
-//! Heartbeat and `CAUGHT_UP` records.
+//! Tests of the `HEARTBEAT` and `CAUGHT_UP` records.
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::client::{Client, Server, config};
-use super::sessions::{pos, rows};
-use super::trails::{TRAIL, row};
+use crate::tests::client::{Client, Server, config};
+use crate::tests::sessions::{pos, rows};
+use crate::tests::trails::{TRAIL, row};
 
-/// Returns the first heartbeat with zero lag whose position differs from that of `from`.
+/// Waits for a heartbeat that reports zero lag and has a different resume token than the record
+/// `from`, and returns that heartbeat.
 async fn moved_on(client: &mut Client, from: &Value) -> Value {
     loop {
         let record = client.data().await;
